@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from clock_helpers import SteppedClock
+from cluster import await_states
 from harness import BUILD, eventually
 from sync_helpers import trace_syncs
 from tracing_helpers import ALL
@@ -112,3 +113,62 @@ def test_a_work_queue_reports_the_events_that_it_drops(host, scratch, returns):
     else:
         worker.stop()
         assert f"queue q: {count} events are lost" in worker.stderr
+
+
+@pytest.mark.full
+def test_a_restart_before_the_first_contact_is_a_gap_but_a_new_host_is_not(cluster, network):
+    first, second = cluster.up(2, voters=1)
+    network.block((first, second))
+    await_states([first], {"h1": "alive", "h2": "dead"})
+    reader = first.start("weft", "events", "tail", "job", "--json")
+    eventually(lambda: first.run("weft", "events", "emit", "job", *TIMEOUT) and reader.stdout, "it has subscribed")
+    second.run("weft", "events", "emit", "job", "unread", *TIMEOUT)
+    cluster.kill(second)
+    cluster.start(second)
+    network.block()
+    for host in second, cluster.join():
+        host.await_cluster()
+        host.run("weft", "events", "emit", "job", f"from {host.name}", *TIMEOUT)
+        reader.expect(f"from {host.name}")
+    lines = reader.stdout.split("\n")[:-1]
+    assert [event["host"] for event in map(json.loads, lines) if event.get("gap")] == ["h2"]
+
+
+def set_rules(host, rules):
+    host.run("weft", "config", "set", "-n", "weft", "events/rules", json.dumps(rules), *TIMEOUT)
+
+
+def fail_login(host):
+    return host.run("weft", "events", "emit", "login.failed", *TIMEOUT).stdout.strip()
+
+
+@pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.full)])
+def test_partial_matches_outlast_a_change_of_leader_or_of_other_rules(cluster, count):
+    """A single host succeeds itself."""
+    hosts = cluster.up(count, "--event-dir", "events", voters=1) if count == 1 else cluster.up(count)
+    rules = {"many": {"type": "login.failed", "count": 3, "within": "1h", "emit": "alarm"}}
+    set_rules(hosts[0], rules)
+    leader = cluster.leader()
+    leader.member.expect("applies 1 event rule")
+    host = next((each for each in hosts if each is not leader), leader)
+
+    def alarms():
+        return [alarm["parent"] for alarm in events(host, "query", "alarm")]
+
+    def gaps():
+        return [json.loads(gap["data"])["reason"] for gap in events(host, "query", "weft.rules.gap")]
+
+    failures = [fail_login(host) for _ in range(5)]
+    eventually(lambda: alarms() == [failures[2]], "the first alarm")
+    cluster.kill(leader)
+    if count == 1:
+        cluster.start(leader)
+    eventually(lambda: "leader" in gaps(), "the takeover")
+    eventually(lambda: host.run("weft", "events", "query", "login.failed", check=False).stdout, "the events")
+    failures += [fail_login(host) for _ in range(5)]
+    eventually(lambda: failures[8] in alarms(), "two more alarms")
+    assert alarms() == [failures[2]] * (count == 1) + [failures[5], failures[8]]
+    set_rules(host, {**rules, "other": {"type": "other", "count": 1, "within": "1s", "emit": "other.alarm"}})
+    eventually(lambda: "rules" in gaps(), "the change")
+    failures += [fail_login(host) for _ in range(2)]
+    eventually(lambda: failures[11] in alarms(), "the last alarm")

@@ -207,6 +207,7 @@ def test_a_rule_keeps_its_oldest_events_and_raises_a_problem_at_its_limit(host, 
     oldest = emit(host, "paid")
     host.run(program("event_user"), "paid", 262200, 16)
     eventually(lambda: "may miss matches" in host.run("weft", "stats", "--json", "weft_problem", check=False).stdout)
+    assert query(host, "weft.rules.gap", "-c", "undo")
     emit(host, "refunded")
     assert oldest in json.dumps(eventually(lambda: query(host, "alarm.undo")))
 

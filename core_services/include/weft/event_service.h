@@ -49,8 +49,9 @@ WEFT_API int weft_event_service_hand_over(struct weft_event_service *service);
  * Thread: owner. */
 WEFT_API int weft_event_service_emit(struct weft_event_service *service, const struct weft_event *event);
 /*
- * Applies these rules (docs/observe/events.md) to the events of all hosts from now on; NULL stops that. Only one member
- * of a cluster should do so at a time. Copies its arguments. After -WEFT_EINVAL or -WEFT_ENOMEM it applies none.
+ * Applies these rules (docs/observe/events.md) to the events of all hosts from now on; NULL stops that. An unchanged rule keeps its
+ * partial matches. Only one member of a cluster should apply rules at a time.
+ * Copies its arguments. After -WEFT_EINVAL or -WEFT_ENOMEM it applies none.
  * Thread: owner.
  */
 WEFT_API int weft_event_service_set_rules(struct weft_event_service *service, const struct weft_value *rules);

@@ -28,6 +28,7 @@ struct rule_group {
 /* An event that may yet be part of a match. */
 struct rule_event {
 	uint64_t time_ns, id, seen_ns;
+	bool is_replayed;
 	struct rule_group *group;
 	struct weft_list in_rule, in_group[RULE_ROLES];
 };
@@ -177,6 +178,56 @@ const char *weft__event_rules_types(const struct event_rules *rules)
 	return rules->types;
 }
 
+/* An event that waits for a match lies within one window, and those that may have used it up already within two. */
+static uint64_t horizon_of(const struct event_rule *rule)
+{
+	return 2 * rule->within_ns + LATENESS_NS;
+}
+
+uint64_t weft__event_rules_horizon_ns(const struct event_rules *rules)
+{
+	uint64_t horizon_ns = 0;
+
+	for (size_t i = 0; i < rules->count; i++)
+		horizon_ns = MAX(horizon_ns, horizon_of(&rules->rules[i]));
+	return horizon_ns;
+}
+
+static void move_pending(struct event_rule *to, struct event_rule *from)
+{
+	struct weft_list *link;
+
+	WEFT_ASSERT(!to->pending_count);
+	while ((link = weft_list_pop_front(&from->pending)))
+		weft_list_push_back(&to->pending, link);
+	to->groups = from->groups;
+	to->pending_count = from->pending_count;
+	from->groups = (struct weft_hash_table){0};
+	from->pending_count = 0;
+}
+
+bool weft__event_rules_inherit(struct event_rules *rules, struct event_rules *previous)
+{
+	bool has_any = false;
+
+	for (size_t i = 0; i < rules->count; i++) {
+		const struct weft_value fields = weft_value_at(rules->definitions, i);
+
+		for (size_t j = 0; j < previous->count; j++) {
+			const struct weft_value previous_fields = weft_value_at(previous->definitions, j);
+
+			if (strcmp(rules->rules[i].name, previous->rules[j].name) != 0 ||
+			    !weft_value_equal(&fields, &previous_fields))
+				continue;
+			rules->pending_count += previous->rules[j].pending_count;
+			previous->pending_count -= previous->rules[j].pending_count;
+			move_pending(&rules->rules[i], &previous->rules[j]);
+			has_any = true;
+		}
+	}
+	return has_any;
+}
+
 static struct rule_group *find_group(const struct event_rule *rule, uint64_t key)
 {
 	struct weft_hash_node *node = weft_hash_table_first(&rule->groups, key);
@@ -288,19 +339,42 @@ static void fire(const struct event_rule *rule, const char *correlation, struct 
 	emit(&event, user);
 }
 
-static void report_full(struct event_rule *rule, uint64_t now_ns)
+void weft__event_rules_report_gap(const char *reason, const char *subject, event_rule_fn *emit, void *user)
+{
+	char data[64];
+	struct weft_event event = {.type = "weft.rules.gap",
+				   .source = EVENT_RULE_SOURCE,
+				   .correlation = subject,
+				   .data = data};
+
+	event.len_bytes = (size_t)snprintf(data, sizeof data, "{\"reason\":\"%s\"}", reason);
+	emit(&event, user);
+}
+
+static void report_full(struct event_rule *rule, uint64_t now_ns, event_rule_fn *emit, void *user)
 {
 	if (now_ns < rule->problem_due_ns)
 		return;
 	rule->problem_due_ns = now_ns + WEFT_PROBLEM_RECENT_NS / 2;
 	weft_problem_raise(WEFT_PROBLEM_WARNING, "event rule", rule->name, WEFT_PROBLEM_RECENT_NS,
 			   "may miss matches: it refuses new events, since %u wait for one", PENDING_MAX);
+	weft__event_rules_report_gap("limit", rule->name, emit, user);
 }
 
-void weft__event_rules_feed(struct event_rules *rules, const struct weft_event *event, uint64_t now_ns,
-			    event_rule_fn *emit, void *user)
+/* The previous leader has reported a match of replayed events. */
+static bool is_new_match(struct rule_event *const *matches, size_t count)
 {
-	struct rule_event seen = {.time_ns = event->time_ns, .id = event->id, .seen_ns = now_ns};
+	for (size_t i = 0; i < count; i++)
+		if (!matches[i]->is_replayed)
+			return true;
+	return false;
+}
+
+/* age_ns 0: the event is new. */
+static void feed(struct event_rules *rules, const struct weft_event *event, uint64_t age_ns, uint64_t now_ns,
+		 event_rule_fn *emit, void *user)
+{
+	struct rule_event seen = {.time_ns = event->time_ns, .id = event->id, .seen_ns = now_ns, .is_replayed = age_ns};
 	struct rule_event **matches = rules->matches;
 
 	if (strncmp(event->source, EVENT_RULE_SOURCE, strlen(EVENT_RULE_SOURCE)) == 0) /* or rules could loop */
@@ -312,19 +386,31 @@ void weft__event_rules_feed(struct event_rules *rules, const struct weft_event *
 		size_t count;
 
 		expire(rules, rule, now_ns - MIN(now_ns, rule->within_ns + LATENESS_NS));
-		if ((!has_role[RULE_FIRST] && !has_role[RULE_THEN]) ||
+		if ((!has_role[RULE_FIRST] && !has_role[RULE_THEN]) || age_ns > horizon_of(rule) ||
 		    (rule->is_per_correlation && !*event->correlation))
 			continue;
 		key = rule->is_per_correlation ? weft_hash_string(event->correlation) : 0;
 		count = rule->then ? match_sequence(rule, find_group(rule, key), &seen, has_role, matches)
 				   : match_count(rule, find_group(rule, key), &seen, matches);
-		if (count)
+		if (is_new_match(matches, count))
 			fire(rule, event->correlation, (struct rule_event *[]){matches[0], matches[count - 1]}, emit,
 			     user);
-		else if (!remember(rules, rule, &seen, key, has_role))
-			report_full(rule, now_ns);
+		else if (!count && !remember(rules, rule, &seen, key, has_role))
+			report_full(rule, now_ns, emit, user);
 		for (size_t i = 0; i < count; i++)
 			if (matches[i] != &seen)
 				forget(rules, rule, matches[i]);
 	}
+}
+
+void weft__event_rules_feed(struct event_rules *rules, const struct weft_event *event, uint64_t now_ns,
+			    event_rule_fn *emit, void *user)
+{
+	feed(rules, event, 0, now_ns, emit, user);
+}
+
+void weft__event_rules_replay(struct event_rules *rules, const struct weft_event *event, uint64_t age_ns,
+			      uint64_t now_ns, event_rule_fn *emit, void *user)
+{
+	feed(rules, event, MAX(age_ns, 1), now_ns, emit, user);
 }

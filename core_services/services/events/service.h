@@ -53,6 +53,8 @@ struct weft_event_service {
 
 	struct event_rules *rules;
 	struct weft_events *rule_reader;
+	struct weft_event_subscription *rule_subscription;
+	uint64_t replayed_ns; /* how long before the rules that subscription starts */
 
 	_Alignas(8) char buffer[EVENTS_MESSAGE_MAX]; /* a message is copied before it is checked */
 };

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <weft/log.h>
 #include <weft/problem.h>
+#include <weft_internal/event_rules.h>
 
 struct member_state {
 	uint64_t id;
@@ -114,18 +115,35 @@ static void on_match(const struct weft_event *event, void *service)
 	weft_event_service_emit(service, event);
 }
 
+/* The position in the host's store at which the rules began to run here. */
+static uint64_t start_in(const struct weft_event_service *service, const struct host_reader *host)
+{
+	return host->start.latest + service->replayed_ns;
+}
+
 static void on_event(const struct weft_event *event, void *user)
 {
 	struct weft_event_service *service = user;
+	const struct host_reader *host = service->replayed_ns
+						 ? weft__subscription_host(service->rule_subscription, event->host)
+						 : NULL;
+	uint64_t now_ns = weft_worker_now(service->worker);
 
-	weft__event_rules_feed(service->rules, event, weft_worker_now(service->worker), on_match, service);
+	if (host && host->position < start_in(service, host))
+		weft__event_rules_replay(service->rules, event, start_in(service, host) - host->position, now_ns,
+					 on_match, service);
+	else
+		weft__event_rules_feed(service->rules, event, now_ns, on_match, service);
 }
 
-static void on_gap(const char *host, uint64_t from_ns, uint64_t to_ns, void *user)
+static void on_gap(const char *name, uint64_t from_ns, uint64_t to_ns, void *user)
 {
-	(void)user;
-	weft_log(WEFT_LOG_INFO, "events", "the rules may have missed events of %s during %.3f s", host,
-		 (double)(to_ns - from_ns) / 1e9);
+	struct weft_event_service *service = user;
+	const struct host_reader *host = weft__subscription_host(service->rule_subscription, name);
+
+	(void)from_ns;
+	if (!host || to_ns > start_in(service, host)) /* the report of the takeover covers what is earlier */
+		weft__event_rules_report_gap("store", name, on_match, service);
 }
 
 static void on_status(const char *host, int status, void *user)
@@ -138,7 +156,7 @@ static void on_status(const char *host, int status, void *user)
 	}
 }
 
-int weft_event_service_set_rules(struct weft_event_service *service, const struct weft_value *rules)
+static int set_rules(struct weft_event_service *service, const struct weft_value *rules, bool is_takeover)
 {
 	struct weft_event_filter filter = {.size = sizeof filter};
 	const struct weft_event_subscription_opts opts = {.size = sizeof opts,
@@ -148,18 +166,40 @@ int weft_event_service_set_rules(struct weft_event_service *service, const struc
 							  .on_status = on_status,
 							  .user = service,
 							  .is_background = true};
-	struct weft_event_subscription *subscription;
+	struct event_rules *previous = service->rules;
+	bool continues;
 	int rc;
 
 	weft_problem_clear("events", "rules");
 	weft_events_close(&service->rule_reader);
-	weft__event_rules_close(&service->rules);
+	service->rules = NULL;
 	rc = rules ? weft__event_rules_open(rules, &service->rules) : 0;
+	continues = service->rules && previous && weft__event_rules_inherit(service->rules, previous);
+	weft__event_rules_close(&previous);
 	if (!service->rules)
 		return rc;
 	filter.types = weft__event_rules_types(service->rules);
 	if (!*filter.types)
 		return 0;
-	return weft__events_open(service->node, service->worker, NULL, &service->rule_reader)
-		       ?: weft_events_subscribe(service->rule_reader, &opts, &subscription);
+	rc = weft__events_open(service->node, service->worker, NULL, &service->rule_reader)
+		     ?: weft_events_subscribe(service->rule_reader, &opts, &service->rule_subscription);
+	if (rc < 0)
+		return rc;
+	service->replayed_ns = is_takeover && !continues ? MIN(weft__event_rules_horizon_ns(service->rules),
+							       service->rule_subscription->start - 1)
+							 : 0;
+	service->rule_subscription->start -= service->replayed_ns;
+	if (is_takeover || continues) /* the previous subscription may have been behind */
+		weft__event_rules_report_gap(is_takeover ? "leader" : "rules", "", on_match, service);
+	return 0;
+}
+
+int weft_event_service_set_rules(struct weft_event_service *service, const struct weft_value *rules)
+{
+	return set_rules(service, rules, false);
+}
+
+int weft__event_service_take_over_rules(struct weft_event_service *service, const struct weft_value *rules)
+{
+	return set_rules(service, rules, true);
 }

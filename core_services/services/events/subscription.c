@@ -17,6 +17,7 @@
 #define ERROR_RETRY_NS (250 * EVENTS_MS)
 #define PROBE_RTT_MAX_NS (20 * EVENTS_MS) /* a slower probe gives wide bounds, and is repeated */
 #define PROBES_MAX 3u
+#define JOIN_NS (30000 * EVENTS_MS) /* within which a new host is listed after its start */
 
 static void free_subscription(struct weft_event_subscription *subscription)
 {
@@ -119,6 +120,14 @@ static bool find_start(struct host_reader *host, const struct events_page *page)
 
 /* ---- pages ---- */
 
+/* Before the first page. A store that has begun since the subscription did replaces another, unless its host has just joined. */
+static bool has_restarted_unseen(const struct host_reader *host, const struct events_page *page)
+{
+	uint64_t listed = host->start.latest + host->listed_age_ns;
+
+	return page->restarted > host->start.latest && (page->restarted > listed || page->restarted + JOIN_NS < listed);
+}
+
 static void report_gap(const struct host_reader *host, const struct events_page *page)
 {
 	const struct weft_event_subscription *subscription = host->subscription;
@@ -129,9 +138,9 @@ static void report_gap(const struct host_reader *host, const struct events_page 
 	for (int i = 0; i < EVENT_CLASSES; i++)
 		if (page->dropped[i] > MAX(from, host->dropped[i]))
 			to = MAX(to, MIN(page->dropped[i], page->next));
-	/* No restart concerns a query, or a running subscription that finds a new host. */
-	if (!subscription->is_query && (host->is_exact || subscription->is_resumed) && from < page->restarted &&
-	    page->restarted <= page->next)
+	if (!subscription->is_query &&
+	    (host->is_exact || subscription->is_resumed || has_restarted_unseen(host, page)) &&
+	    from < page->restarted && page->restarted <= page->next)
 		to = MAX(to, page->restarted);
 	if (host->is_exact && from < host->position) /* it has restarted with its clock set back */
 		to = host->position;
@@ -234,6 +243,7 @@ static int take_hosts(struct weft_event_subscription *subscription, const char *
 		subscription->hosts[i]->is_listed = false;
 	for (size_t at = 0, len; at < len_bytes; at += len + 1) {
 		char name[WEFT_NAME_MAX + 1] = "";
+		size_t known_count = subscription->host_count;
 		struct host_reader *host;
 
 		len = strnlen(names + at, MIN(len_bytes - at, WEFT_NAME_MAX));
@@ -243,6 +253,8 @@ static int take_hosts(struct weft_event_subscription *subscription, const char *
 		host = weft__subscription_host(subscription, name);
 		if (!host)
 			return -WEFT_ENOMEM;
+		if (subscription->has_hosts && subscription->host_count > known_count)
+			host->listed_age_ns = age_ns(subscription);
 		host->is_listed = true;
 	}
 	subscription->has_hosts = true;

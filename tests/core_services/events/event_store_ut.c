@@ -221,6 +221,46 @@ static void a_rule_finds_a_sequence_by_time_and_not_by_arrival(void)
 	expect_matches("r: {type: a, followed_by: a, within: 10s, emit: z}", "ax1 ax2 ax3", "2 ");
 }
 
+static void replayed_events_count_but_do_not_repeat_a_match(void)
+{
+	struct weft_event event = {"a", "", .source = "test"};
+	struct event_rules *rules;
+	char seen[64] = "";
+
+	CU_ASSERT_EQUAL_FATAL(open_rules("r: {type: a, count: 3, within: 10s, emit: z}", &rules), 0);
+	weft__event_rules_replay(rules, &event, weft__event_rules_horizon_ns(rules) + 1, 0, on_match, seen);
+	for (event.id = 1; event.id <= 5; event.id++)
+		weft__event_rules_replay(rules, &event, SECOND, 0, on_match, seen);
+	CU_ASSERT_STRING_EQUAL(seen, "");
+	event.time_ns = SECOND;
+	weft__event_rules_feed(rules, &event, 0, on_match, seen);
+	CU_ASSERT_STRING_EQUAL(seen, "6 ");
+	weft__event_rules_close(&rules);
+}
+
+static void only_an_unchanged_rule_inherits_partial_matches(void)
+{
+	struct event_rules *previous, *rules;
+	char seen[64] = "";
+
+	CU_ASSERT_EQUAL_FATAL(
+		open_rules("{r: {type: a, count: 2, within: 9s, emit: z}, s: {type: a, count: 2, within: 9s, emit: y}}",
+			   &previous),
+		0);
+	CU_ASSERT_EQUAL_FATAL(
+		open_rules("{q: {type: b, count: 1, within: 9s, emit: z}, r: {type: a, count: 2, within: 9s, emit: z}, "
+			   "s: {type: a, count: 2, within: 8s, emit: y}}",
+			   &rules),
+		0);
+	weft__event_rules_feed(previous, &(struct weft_event){"a", "", .id = 1, .source = "test"}, 0, on_match, seen);
+	CU_ASSERT(weft__event_rules_inherit(rules, previous));
+	weft__event_rules_close(&previous);
+	weft__event_rules_feed(rules, &(struct weft_event){"a", "", .id = 2, .time_ns = 1, .source = "test"}, 0,
+			       on_match, seen);
+	CU_ASSERT_STRING_EQUAL(seen, "2 ");
+	weft__event_rules_close(&rules);
+}
+
 static void invalid_rules_are_refused_by_name(void)
 {
 	static const char *const invalid[] = {"r: 1",
@@ -248,6 +288,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(any_damage_is_noticed_and_never_splits_a_frame),
 		SUITE_CASE(a_rule_counts_events_within_its_window_in_any_order),
 		SUITE_CASE(a_rule_finds_a_sequence_by_time_and_not_by_arrival),
+		SUITE_CASE(replayed_events_count_but_do_not_repeat_a_match),
+		SUITE_CASE(only_an_unchanged_rule_inherits_partial_matches),
 		SUITE_CASE(invalid_rules_are_refused_by_name),
 	};
 

@@ -15,6 +15,7 @@
 #include <weft/event_service.h>
 #include <weft/instance.h>
 #include <weft/problem.h>
+#include <weft_internal/event_rules.h>
 #include <weft_internal/link_log.h>
 #include <weft_internal/mesh_services.h>
 
@@ -24,6 +25,7 @@ _Static_assert(WEFT_EVENT_MESH_SERVICE == WEFT__MESH_EVENTS, "the public number 
 #define BATCH_BYTES (48u << 10)
 #define RULES_NAMESPACE "weft"
 #define RULES_PATH "events/rules"
+#define TAKEOVER "takeover" /* the correlation id of queued rules that an earlier leader has applied */
 
 /* Events of one type, or with type NULL the encoded rules, on the way to the overlay's thread. */
 struct queued_event {
@@ -62,6 +64,7 @@ struct event_observer {
 	uint64_t revision;       /* that it has seen */
 	uint64_t rules_revision; /* that it applies, or 0 */
 	bool has_served;
+	bool has_taken_over; /* it has served as the leader since it last was none, so further rules are new */
 	struct change_summary summary;
 	_Alignas(max_align_t) char rules[1 << 16];
 };
@@ -78,7 +81,9 @@ static void apply_rules(struct own_events *own, const struct queued_event *queue
 	struct weft_value rules;
 	bool has_rules = weft_value_decode(queued->data, queued->len_bytes, &rules) == 0;
 
-	if (weft_event_service_set_rules(own->store, has_rules ? &rules : NULL) < 0) {
+	if ((strcmp(queued->correlation, TAKEOVER) == 0
+		     ? weft__event_service_take_over_rules
+		     : weft_event_service_set_rules)(own->store, has_rules ? &rules : NULL) < 0) {
 		weft_log(WEFT_LOG_ERROR, "events", "the event rules are ignored: %s", weft_last_error());
 		weft_problem_raise(WEFT_PROBLEM_WARNING, "events", "rules", WEFT_NEVER, "are ignored: %s",
 				   weft_last_error());
@@ -363,7 +368,8 @@ static void update_rules(struct own_events *own, struct event_observer *observed
 	if (rc == -WEFT_ETRUNCATED)
 		entry.revision = UINT64_MAX;
 	if (entry.revision == observed->rules_revision ||
-	    !post(own, NULL, "", observed->rules, rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0), 1))
+	    !post(own, NULL, observed->has_taken_over ? "" : TAKEOVER, observed->rules,
+		  rc < 0 ? 0 : weft_value_encode(&entry.value, NULL, 0), 1))
 		return;
 	weft_problem_clear("key", RULES_PATH);
 	if (rc == -WEFT_ETRUNCATED) {
@@ -390,6 +396,8 @@ static void events_observe(struct weftd_service *service)
 	summary->is_leader = observed->term != 0;
 	summary->end = summary->batch;
 	update_rules(own, observed, member);
+	observed->has_taken_over = observed->term &&
+				   (observed->has_taken_over || weft_member_phase(member) == WEFT_MEMBER_SERVING);
 	if (observed->term && observed->term != previous_term)
 		events_record(own, "weft.leader.elected", name,
 			      json_pack("{ss sI}", "member", name, "term", (json_int_t)observed->term));
