@@ -42,6 +42,12 @@ bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer
 		      (struct weft_access_request){.name = topic, .is_filter = true});
 }
 
+bool weft__topic_may_publish_any(const struct topic_core *core, const struct topic_peer *peer)
+{
+	return allows(core, peer, TOPIC_ACCESS_PUBLISH,
+		      (struct weft_access_request){.name = "", .is_prefix = true, .is_filter = true});
+}
+
 /* The data workers' pools also hold chunks of any blob that the cache transfers. */
 static bool may_read_all_blobs(const struct topic_core *core, const struct topic_peer *peer)
 {

@@ -48,11 +48,44 @@ static bool takes_broadcast_interest(struct topic_peer *peer)
 					   host->boot_id);
 }
 
+static bool has_streams(struct weft_topic_bridge *bridge)
+{
+	bool has_assigned;
+
+	pthread_mutex_lock(&bridge->lock);
+	has_assigned = bridge->assignments.count;
+	pthread_mutex_unlock(&bridge->lock);
+	return has_assigned || bridge->endpoint.core.by_id.count;
+}
+
+static void update_markers(struct weft_topic_bridge *bridge)
+{
+	bool is_busy = has_streams(bridge);
+
+	WEFT_LIST_FOR_EACH(at, &bridge->endpoint.core.peers)
+		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
+			weft__topic_marker_update(TOPIC_HOST(TOPIC_PEER(at)), is_busy);
+}
+
+/* For the streams on the mesh's thread, which start no reviews. */
+static void on_stream(struct topic_core *core, struct topic_stream *stream, bool is_open)
+{
+	(void)stream;
+	if (is_open)
+		update_markers(WEFT_CONTAINER_OF(core, struct weft_topic_bridge, endpoint.core));
+}
+
+static void on_gone(struct topic_peer *peer)
+{
+	weft__topic_marker_update(TOPIC_HOST(peer), has_streams(TOPIC_HOST(peer)->table->endpoint->bridge));
+	weft__topic_host_gone(peer);
+}
+
 static const struct topic_transport transport = {.send = send_frame,
 						 .send_control = send_control,
 						 .broadcast = broadcast_frame,
 						 .takes_broadcast_interest = takes_broadcast_interest,
-						 .on_gone = weft__topic_host_gone};
+						 .on_gone = on_gone};
 
 static void discard_outboxes(struct topic_host *host)
 {
@@ -75,18 +108,15 @@ static void review_host(const struct weft_overlay_member *member, void *user)
 	weft__topic_shards_reach(bridge, host);
 }
 
-/* The mesh does not report which links it allows, so this repeats while shards have streams. */
+/* The mesh does not report which links it allows, so this repeats while there are streams. */
 static void review(struct weft_timer *timer, void *user)
 {
 	struct weft_topic_bridge *bridge = user;
-	bool has_streams;
 
 	weft__topic_rings_drain(bridge);
 	weft_mesh_members(bridge->mesh, review_host, bridge);
-	pthread_mutex_lock(&bridge->lock);
-	has_streams = bridge->assignments.count;
-	pthread_mutex_unlock(&bridge->lock);
-	if (has_streams)
+	update_markers(bridge);
+	if (has_streams(bridge))
 		weft_timer_set(bridge->endpoint.worker, timer,
 			       weft__period_end_ns(bridge->endpoint.worker, REVIEW_NS, bridge->boot_id));
 }
@@ -111,12 +141,16 @@ static void note_own_zone(const struct weft_overlay_member *member, void *user)
 static void on_member(const struct weft_overlay_member *member, void *user)
 {
 	struct weft_topic_bridge *bridge = user;
+	struct topic_host *host;
 
 	if (member->id == bridge->own_id)
 		return;
 	weft__topic_shards_member(bridge, member);
 	weft__topic_hosts_update(&bridge->hosts, member);
 	review_host(member, bridge);
+	host = weft__topic_host_find(&bridge->hosts, member->id);
+	if (host)
+		weft__topic_marker_load(host);
 }
 
 static void resync(struct weft_topic_bridge *bridge, struct topic_host *host)
@@ -138,6 +172,8 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 		return;
 	weft__topic_bridge_receive(&bridge->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
 				   message->data, message->len_bytes);
+	if (host->marker == TOPIC_MARKER_PRESENT)
+		weft__topic_marker_update(host, has_streams(bridge));
 }
 
 static void on_writable(void *user)
@@ -167,9 +203,11 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 						  .on_undelivered = on_undelivered,
 						  .user = bridge};
 	struct topic_endpoint *endpoint = &bridge->endpoint;
+	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
 	int rc;
 
 	endpoint->core.is_bridge = true;
+	endpoint->core.on_stream = on_stream;
 	endpoint->core.limits.streams = TOPIC_BRIDGE_STREAMS_MAX;
 	endpoint->core.grace_ns = opts->grace_ns;
 	rc = weft__topic_shards_open(bridge, opts->data_workers, opts->data_worker_count);
@@ -177,6 +215,7 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 		rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, weft_node_name(endpoint->node));
 	if (rc < 0)
 		return rc;
+	weft__absent_prefix(domain->id, domain->dir, bridge->marker_prefix);
 	/* Of several members on a host, one also serves the programs that name none. */
 	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_DEFAULT, opts, NULL);
 	if (rc < 0 && rc != -WEFT_EADDRINUSE)
@@ -436,6 +475,7 @@ void weft_topic_bridge_close(struct weft_topic_bridge **bridge)
 	if (!*bridge)
 		return;
 	weft_mesh_serve((*bridge)->mesh, MESH_SERVICE, NULL);
+	update_markers(*bridge);
 	bridge_free(*bridge);
 	*bridge = NULL;
 }

@@ -13,6 +13,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <weft/mesh.h>
+#include <weft_internal/saved_recordings.h>
 
 #define TOPIC_LANES WEFT_CHANNEL_LANES_MAX
 #define TOPIC_ADDRESSES_BYTES 256u
@@ -44,6 +45,7 @@ struct topic_host {
 	/* On the mesh's thread. */
 	uint64_t queried_ns;             /* for its interest, while catching up; 0: not yet */
 	struct topic_outbox outboxes[2]; /* by priority */
+	enum { TOPIC_MARKER_UNKNOWN, TOPIC_MARKER_ABSENT, TOPIC_MARKER_PRESENT } marker; /* see absent.c */
 
 	/* In a shard. */
 	struct weft_list links;
@@ -95,8 +97,9 @@ struct weft_topic_bridge {
 	struct topic_hosts hosts;
 	uint64_t own_id, boot_id;
 	uint32_t uid;
-	uint64_t first_query_ns; /* of the catch-up */
-	uint64_t query_all_ns;   /* when it stops relying on its neighbours */
+	uint64_t first_query_ns;                 /* of the catch-up */
+	uint64_t query_all_ns;                   /* when it stops relying on its neighbours */
+	char marker_prefix[ABSENT_PREFIX_BYTES]; /* of the paths in absent.c */
 	bool is_handing_over;
 	bool is_incomplete; /* as the shards were told */
 
@@ -155,6 +158,13 @@ void weft__topic_host_gone(struct topic_peer *peer);
 /* Follows the member table. */
 void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overlay_member *member);
 void weft__topic_hosts_clear(struct topic_hosts *hosts);
+
+/* ---- absent.c, on the mesh's thread ---- */
+
+/* Gives a host that has just been added a loss notice, if a previous bridge has left its marker. */
+void weft__topic_marker_load(struct topic_host *host);
+/* Creates or deletes the host's marker. has_streams: the bridge has any, which it may be keeping for the host. */
+void weft__topic_marker_update(struct topic_host *host, bool has_streams);
 
 /* ---- shard.c, on the mesh's thread ---- */
 

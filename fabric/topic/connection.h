@@ -26,6 +26,11 @@ struct connection {
 	char *snapshot;    /* of its patterns, while it has not answered */
 	bool is_awaited, is_unanswered, is_reported, has_sent, has_failed;
 	bool may_refuse; /* it may be the weftd of another user, which hangs up before its hello */
+	struct {
+		unsigned int sent, kept; /* since they were last revoked: ours, and the session's */
+		struct topic_will *first;
+		bool is_for_all;
+	} wills;
 	char name[2 * WEFT_NAME_MAX + 2];
 };
 
@@ -42,6 +47,7 @@ void weft__topic_connection_drain_and_close(struct connection *connection);
 extern const struct topic_transport weft__topic_local_transport;
 /* Another descriptor of its socket, or -1. */
 int weft__topic_socket_copy(const struct connection *connection);
+bool weft__topic_socket_is_half_full(const struct connection *connection);
 /* Stops waiting for room in its socket. */
 void weft__topic_local_unwatch(struct connection *connection);
 /* Sends a block on any channel, and shares the loan. Errors as weft_send_loan. */
@@ -63,6 +69,17 @@ void weft__topic_startup_timed_out(struct weft_timer *timer, void *user);
 void weft__topic_discovery_probe(struct weft_timer *timer, void *user);
 bool weft__topic_discovery_holds(const struct topic_core *core, const struct topic_stream *stream);
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream);
+
+/* ---- will.c ---- */
+
+/* Before the first message of a stream that is published here. */
+void weft__topic_wills_send(struct topic_endpoint *endpoint, struct topic_stream *stream);
+/* Revokes the endpoint's wills if no stream needs one any more. */
+void weft__topic_wills_poll(struct topic_endpoint *endpoint);
+/* These three take a connection that stands for its session. The frame has at least its header. */
+void weft__topic_will_receive(struct connection *connection, const void *frame, size_t len_bytes);
+void weft__topic_wills_execute(struct connection *connection);
+void weft__topic_wills_free(struct connection *connection);
 
 /* ---- snapshot.c ---- */
 

@@ -43,6 +43,7 @@ static void connection_free(struct connection *connection)
 	if (connection->socket_fd >= 0)
 		close(connection->socket_fd);
 	weft_list_remove(&connection->link);
+	weft__topic_wills_free(connection);
 	free(connection->snapshot);
 	free(connection);
 }
@@ -94,6 +95,7 @@ void weft__topic_connection_drain_and_close(struct connection *connection)
 		       (len = weft__topic_domain_read(CONNECTION(at)->watch.fd, endpoint->input,
 						      sizeof endpoint->input)) > 0)
 			weft__topic_local_receive(connection, endpoint->input, (size_t)len);
+	weft__topic_wills_execute(connection);
 	endpoint->is_draining = false;
 	weft__topic_connection_close(connection);
 }
@@ -118,7 +120,7 @@ static bool add_peer(struct connection *connection)
 	if (previous)
 		weft__topic_connection_drain_and_close(previous);
 	if (!topic_is_bridge(&connection->peer) || !topic_is_away(&endpoint->absent_bridge))
-		return weft__topic_peer_add(&endpoint->core, &connection->peer);
+		return weft__topic_peer_add(topic_endpoint_core(endpoint), &connection->peer);
 	endpoint->core.has_lost_bridge = false;
 	weft__topic_peer_move(&endpoint->core, &endpoint->absent_bridge, &connection->peer);
 	weft__topic_peer_resume(topic_endpoint_core(endpoint), &connection->peer, true);
@@ -201,6 +203,8 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 		weft__topic_discovery_note(connection->first);
 	else if (connection->has_sent)
 		hang_up(connection); /* on_peer follows its last frame */
+	else if (connection->first == connection)
+		weft__topic_connection_drain_and_close(connection);
 	else
 		weft__topic_connection_close(connection);
 }
@@ -358,6 +362,8 @@ static unsigned int poll_endpoint(void *user)
 	count = weft__topic_poll(topic_endpoint_core(endpoint));
 	if (endpoint->deliver)
 		count += endpoint->deliver(endpoint);
+	if (endpoint->has_wills)
+		weft__topic_wills_poll(endpoint);
 	if (core->deadline_ns == WEFT_NEVER)
 		weft_timer_cancel(endpoint->worker, &endpoint->timer);
 	else if (!weft_timer_is_set(&endpoint->timer) || endpoint->timer.deadline_ns != core->deadline_ns)
@@ -439,6 +445,7 @@ int weft__topic_endpoint_start(struct topic_endpoint *endpoint)
 	endpoint->core.is_awaited = weft__topic_discovery_holds;
 	endpoint->snapshot_fd = -1;
 	weft_list_init(&endpoint->connections);
+	weft_list_init(&endpoint->wills);
 	weft_timer_init(&endpoint->probe_timer, weft__topic_discovery_probe, endpoint);
 	weft_timer_init(&endpoint->timer, on_timer, endpoint);
 	weft_timer_init(&endpoint->discovery_timer, weft__topic_discovery_timed_out, endpoint);
@@ -454,6 +461,7 @@ void weft__topic_endpoint_stop(struct topic_endpoint *endpoint)
 	struct weft_list *link;
 
 	endpoint->is_closing = true;
+	weft__topic_wills_poll(endpoint);
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		weft__topic_connection_close(CONNECTION(link));
 	if (topic_is_away(&endpoint->absent_bridge))

@@ -44,6 +44,8 @@ struct topic_endpoint {
 	bool is_bridge_accounted_for; /* it has met one, or has warned that there is none */
 	int snapshot_fd;
 	struct weft_list connections;
+	struct weft_list wills;          /* streams that a peer may not have heard of: see will.c */
+	bool has_wills;                  /* to be revoked once there is no such stream */
 	struct weft_hash_table peers;    /* by incarnation */
 	unsigned int undiscovered_count; /* connections that we made and that have not told their interest */
 	unsigned int unanswered_count;   /* the same, without a time limit */

@@ -70,7 +70,7 @@ static void host_remove(struct topic_host *host)
 	host_free(&host->by_id);
 }
 
-/* Hosts that come and go under new names must not pile up. */
+/* Hosts that come and go under new names must not pile up. One that returns after all gets a loss notice. */
 static void limit_expired(const struct topic_core *core)
 {
 	struct topic_peer *oldest = NULL;
@@ -83,12 +83,8 @@ static void limit_expired(const struct topic_core *core)
 		if (topic_is_expired(peer) && (!oldest || peer->liveness.expired_ns < oldest->liveness.expired_ns))
 			oldest = peer;
 	}
-	if (count <= EXPIRED_HOSTS_MAX)
-		return;
-	weft_log(WEFT_LOG_WARN, "topic",
-		 "more than %u hosts are away, so subscribers on %s will not be told what they missed",
-		 EXPIRED_HOSTS_MAX, TOPIC_HOST(oldest)->name);
-	host_remove(TOPIC_HOST(oldest));
+	if (count > EXPIRED_HOSTS_MAX)
+		host_remove(TOPIC_HOST(oldest));
 }
 
 void weft__topic_host_gone(struct topic_peer *peer)
@@ -126,11 +122,6 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 	snprintf(host->addresses, sizeof host->addresses, "%s", member->addresses);
 	if (!is_live || topic_host_is_up(host))
 		return;
-	if (topic_is_expired(&host->peer) &&
-	    core->idle_count >= core->limits.idle_streams / 2) /* see weft__topic_expired_drops */
-		weft_log(WEFT_LOG_WARN, "topic",
-			 "%s returns after a long outage, and its subscribers may not be told of every gap",
-			 host->name);
 	snprintf(host->name, sizeof host->name, "%s", member->name);
 	host->peer.member = host->name;
 	host->peer.id = member->id;

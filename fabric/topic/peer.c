@@ -10,7 +10,7 @@
  * A bridge that is stopped or hangs keeps its socket open, so a session that waits for it probes it. One that does not answer is
  * silent: away, but its streams to us stay attached, because it would not know that it has to offer them again.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #include <limits.h>
 #include <weft/hash.h>
@@ -32,6 +32,7 @@ bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 	weft_list_push_back(&core->peers, &peer->link);
 	core->host_count += peer->zone == TOPIC_ZONE_HOSTS;
 	core->is_interest_due = true;
+	weft__topic_loss_on_peer(core, peer);
 	return true;
 }
 
@@ -207,6 +208,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 		is_used |= reader || stream->upstream == peer;
 	}
 	weft__topic_interests_refresh(core, peer);
+	weft__topic_loss_review(core, peer);
 	if (is_used) /* or each false death would make all members connect to it */
 		weft__topic_peer_resync(core, peer);
 }
@@ -238,6 +240,7 @@ void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer)
 	    topic_max(peer->interest.version, 1) >= peer->status.version &&
 	    (peer->zone == TOPIC_ZONE_HOSTS || peer->status.digest == peer->status.recovered_digest))
 		end_recovery(core, peer);
+	weft__topic_loss_review(core, peer);
 	if (!topic_is_recovering(peer))
 		peer->status.recovered_digest = peer->status.digest;
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS; /* our own status depends on it */
@@ -381,7 +384,8 @@ void weft__topic_peers_poll(struct topic_core *core)
 			if (core->now_ns >= TOPIC_PEER(at)->liveness.deadline_ns)
 				expire(core, TOPIC_PEER(at));
 			core->peers_deadline_ns = topic_min(core->peers_deadline_ns,
-							    TOPIC_PEER(at)->liveness.deadline_ns);
+							    topic_min(TOPIC_PEER(at)->liveness.deadline_ns,
+								      weft__topic_loss_poll(core, TOPIC_PEER(at))));
 			if (TOPIC_PEER(at)->member && topic_is_gone(TOPIC_PEER(at)) &&
 			    TOPIC_PEER(at)->transport->on_gone)
 				TOPIC_PEER(at)->transport->on_gone(TOPIC_PEER(at));

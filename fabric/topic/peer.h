@@ -80,6 +80,16 @@ struct topic_peer_window {
 	} * closes;
 };
 
+/* loss.c: the notice that it is to get. */
+struct topic_peer_loss {
+	struct topic_notice notice;
+	bool is_due; /* it is sent until it is acknowledged. A notice that is not due waits for the peer's first interest */
+	bool lacks_bridge; /* it is a session that came while ours had lost its bridge */
+	unsigned int attempts;
+	uint64_t number, retry_ns;
+	uint64_t received; /* identifies its own last notice, which it may repeat */
+};
+
 /* Part of the transport's own struct, which zeroes it and sets the fields up to origin. */
 struct topic_peer {
 	const struct topic_transport *transport;
@@ -105,6 +115,7 @@ struct topic_peer {
 	struct topic_peer_interest interest;
 	struct topic_peer_announce announce;
 	struct topic_peer_window window;
+	struct topic_peer_loss loss;
 };
 
 struct topic_core;

@@ -24,6 +24,7 @@ bool weft__topic_matches(const char *pattern, const char *topic);
 /* ---- access.c ---- */
 
 bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer *peer, const char *topic);
+bool weft__topic_may_publish_any(const struct topic_core *core, const struct topic_peer *peer);
 enum topic_medium weft__topic_medium_for(const struct topic_core *core, const struct topic_peer *peer);
 /* Both tell the peer if it is denied: a pattern is, if it can match no topic that the peer may read. */
 bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *peer, uint64_t id, const char *topic);
@@ -230,6 +231,8 @@ void weft__topic_publisher_close(struct topic_core *core, struct topic_stream *s
 
 /* One step for each reader, without waiting for the poll. */
 void weft__topic_send_now(struct topic_core *core, struct topic_stream *stream);
+/* Writes the offer for a peer that has never answered to core->frame, and returns its length. */
+size_t weft__topic_first_offer(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer);
 /* Leaves the end and the newest messages of a stream with a peer that has never answered. */
 void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer);
 /* False: the transport took nothing. */
@@ -455,7 +458,7 @@ static inline struct topic_header topic_decode_header(struct weft__decoder *in)
 /* Whether frames of this type describe their sender, and not a stream. */
 static inline bool topic_is_peer_frame(unsigned int type)
 {
-	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS;
+	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS || type == TOPIC_LOSS;
 }
 
 /* Starts a frame in core->frame. */

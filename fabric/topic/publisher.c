@@ -2,6 +2,7 @@
 /*
  * Publishers.
  */
+#include "topic/connection.h"
 #include "topic/recordings_file.h"
 #include "topic/session.h"
 
@@ -290,6 +291,8 @@ static inline int append(struct weft_publisher *publisher, const void *data, siz
 {
 	int rc;
 
+	if (WEFT_UNLIKELY(publisher->stream->next == 1))
+		weft__topic_wills_send(&publisher->topics->endpoint, publisher->stream);
 	if (weft__trace_is_on() && !weft__trace_skip())
 		trace_next(publisher->stream);
 	rc = weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);

@@ -3,7 +3,7 @@
  * The receiving side of a hop. Only the next message in sequence is accepted; anything later is dropped and asked for again.
  * A seek makes the sender repeat all that it has in flight, so it is sent only when something is really missing.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #define SEEK_INTERVAL_NS UINT64_C(20000000)
 #define QUIET_NS UINT64_C(10000000000)
@@ -266,6 +266,8 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 		return weft__topic_trace_receive(core, peer, id, sequence, in);
 	case TOPIC_TREE:
 		return weft__topic_tree_receive(core, peer, id, sequence, in);
+	case TOPIC_LOSS:
+		return weft__topic_loss_receive(core, peer, id, sequence, in);
 	case TOPIC_REFUSED:
 		weft__topic_refusal_receive(core, peer, id);
 		return true;

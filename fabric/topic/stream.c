@@ -2,7 +2,7 @@
 /*
  * The life of streams and their readers.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #define IDLE_STREAMS_MAX 16384u
 #define TOMBSTONES 196608u /* fills a table of 8 MiB */
@@ -22,7 +22,7 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	core->deadline_ns = core->peers_deadline_ns = WEFT_NEVER;
 	core->grace_ns = TOPIC_GRACE_NS;
 	core->session_id = weft_hash_u64(seed) | 1;
-	core->full_since_ns = WEFT_NEVER;
+	core->full_since_ns = core->losses.joined_ns = core->losses.held_until_ns = WEFT_NEVER;
 	core->limits = (struct topic_limits){TOPIC_STREAMS_MAX, IDLE_STREAMS_MAX, TOMBSTONES, TOMBSTONE_NS,
 					     HEAP_LIMIT_BYTES};
 	weft_list_init(&core->whole.streams);
@@ -97,6 +97,7 @@ void weft__topic_reader_close(struct topic_core *core, struct topic_reader *read
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;
 	if (reader->peer) {
+		weft__topic_loss_on_close(core, reader);
 		topic_clear_unacked(reader);
 		topic_count_lent(core, reader, -(int32_t)reader->lent_blocks);
 	}
@@ -140,6 +141,7 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	weft_list_init(&stream->readers);
 	weft_list_init(&stream->in_dirty);
 	weft_list_init(&stream->in_waiting);
+	weft_list_init(&stream->in_wills);
 	weft_list_init(&stream->budget.link);
 	weft_list_init(&stream->heap.link);
 	weft_list_push_back(&core->streams, &stream->link);
@@ -170,6 +172,7 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 	weft__topic_index_prune(&core->index, stream->node);
 	weft_list_remove(&stream->in_dirty);
 	weft_list_remove(&stream->in_waiting);
+	weft_list_remove(&stream->in_wills);
 	weft_hash_table_remove(&core->by_id, &stream->by_id);
 	core->last = NULL;
 	free(stream->recording.past);
@@ -193,6 +196,7 @@ void weft__topic_core_fini(struct topic_core *core)
 
 void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *stream)
 {
+	weft__topic_loss_on_detach(core, stream);
 	weft__topic_stream_set_state(core, stream, TOPIC_STREAM_ORPHANED, NULL);
 	stream->ended_ns = core->now_ns;
 	/* A subscriber that knows the end reports the rest as missed, and must not get it later. */

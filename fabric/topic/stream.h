@@ -175,7 +175,7 @@ struct topic_stream {
 	uint64_t opened_ns, ended_ns;
 	struct weft_list readers;
 	unsigned int readers_opened;
-	struct weft_list link, in_node, in_dirty, in_waiting;
+	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;
 	struct topic_node *node;
 	struct weft_hash_node by_id;
 

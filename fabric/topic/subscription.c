@@ -218,6 +218,13 @@ static bool read_next(struct topic_reader *reader)
 static __attribute__((noinline)) const struct weft_topic_message *take_any(struct topic_core *core,
 									   struct topic_subscription *subscription)
 {
+	if (subscription->is_notice_due) {
+		subscription->is_notice_due = false;
+		subscription->message = (struct weft_topic_message){.topic = subscription->pattern,
+								    .sequence = 1,
+								    .missed = WEFT_TOPIC_MISSED_UNKNOWN};
+		return &subscription->message;
+	}
 	while (!weft_list_empty(&subscription->ready)) {
 		struct topic_reader *reader = WEFT_CONTAINER_OF(subscription->ready.next, struct topic_reader,
 								in_ready);

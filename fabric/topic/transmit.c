@@ -3,12 +3,15 @@
  * The sending side of a hop: offers, data and heartbeats.
  */
 #include "topic/aggregate.h"
+#include "topic/loss.h"
 #include "topic/step.h"
 
 #define FRAMES_PER_POLL 16u /* for each reader */
 /* How long a stream that has ended waits for a silent reader that does not block. */
 #define LOSSY_LINGER_NS UINT64_C(1000000000)
 #define OFFER_BACKOFF_MAX_NS (5 * TOPIC_HEARTBEAT_NS)
+#define NEW_READER(of, to) \
+	(&(struct topic_reader){.stream = (of), .peer = (to), .start = 1, .cursor = 1, .base = UINT64_MAX})
 
 static void advance_by(struct topic_reader *reader, const struct topic_step *step, size_t len_bytes)
 {
@@ -338,8 +341,7 @@ static void leave_tail(struct topic_core *core, const struct topic_reader *reade
 	struct topic_peer *peer = reader->peer;
 
 	if (peer->transport->send_control(peer, core->frame, offer(core, reader)) < 0)
-		weft_log(WEFT_LOG_WARN, "fallback", "a stopped subscriber cannot be told what it missed of topic %s",
-			 stream->topic);
+		weft__topic_loss_notify(core, peer, 0);
 	if (first && reader->cursor < stream->next) {
 		peer->transport->send_control(peer, core->frame,
 					      weft__topic_step_gap(core, stream, 0, first).frame_bytes);
@@ -349,8 +351,12 @@ static void leave_tail(struct topic_core *core, const struct topic_reader *reade
 
 void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer)
 {
-	leave_tail(core,
-		   &(struct topic_reader){.stream = stream, .peer = peer, .start = 1, .cursor = 1, .base = UINT64_MAX});
+	leave_tail(core, NEW_READER(stream, peer));
+}
+
+size_t weft__topic_first_offer(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer)
+{
+	return offer(core, NEW_READER(stream, peer));
 }
 
 /* Whether the reader has all that it will get. */

@@ -99,9 +99,9 @@ static unsigned int type_of(const void *frame)
 }
 
 /* A socket is writable again when it is a quarter full, so waiting for room after this does not spin. */
-static bool is_half_full(int fd)
+bool weft__topic_socket_is_half_full(const struct connection *connection)
 {
-	int queued_bytes, size_bytes;
+	int fd = connection->socket_fd, queued_bytes, size_bytes;
 	socklen_t len = sizeof size_bytes;
 
 	return ioctl(fd, SIOCOUTQ, &queued_bytes) == 0 &&
@@ -112,7 +112,7 @@ static bool is_half_full(int fd)
 static int send_on_socket(struct connection *connection, const void *frame, size_t len_bytes)
 {
 	bool is_data = type_of(frame) <= TOPIC_GAP || type_of(frame) == TOPIC_TRACE;
-	bool must_wait = is_data && is_half_full(connection->socket_fd);
+	bool must_wait = is_data && weft__topic_socket_is_half_full(connection);
 	int rc = must_wait ? -WEFT_EAGAIN : send_control(&connection->peer, frame, len_bytes);
 
 	if (rc == 0 || (!must_wait && errno != EAGAIN) || connection->room.fd >= 0)
@@ -197,7 +197,9 @@ void weft__topic_local_receive(struct connection *connection, const void *frame,
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
 
-	if (endpoint->bridge)
+	if (len_bytes >= TOPIC_HEADER_BYTES && type_of(frame) == TOPIC_WILL)
+		weft__topic_will_receive(connection, frame, len_bytes);
+	else if (endpoint->bridge)
 		weft__topic_bridge_receive(endpoint, &connection->peer,
 					   (struct topic_peer_key){connection->incarnation, false}, frame, len_bytes);
 	else
@@ -230,7 +232,8 @@ static void on_frame(struct weft_rx *rx, void *user)
 	connection->has_sent = true;
 	if (!rx->has_header) {
 		/* These belong on the socket, where a bridge can push back. */
-		if (rx->len_bytes >= TOPIC_HEADER_BYTES && topic_is_peer_frame(type_of(rx->data)))
+		if (rx->len_bytes >= TOPIC_HEADER_BYTES &&
+		    (topic_is_peer_frame(type_of(rx->data)) || type_of(rx->data) == TOPIC_WILL))
 			connection->endpoint->core.malformed++;
 		else
 			weft__topic_local_receive(connection, rx->data, rx->len_bytes);

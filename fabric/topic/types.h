@@ -97,6 +97,8 @@ enum topic_frame_type {
 	TOPIC_REFUSED,
 	TOPIC_CHECK,
 	TOPIC_TREE,
+	TOPIC_LOSS,
+	TOPIC_WILL,
 };
 
 struct topic_header {
@@ -207,6 +209,7 @@ struct topic_subscription {
 	unsigned int copies, replicas; /* a primary gives so many receipts, and counts as so many subscribers; else 0 */
 	bool has_manual_ack, is_in_place, is_required;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
+	bool is_notice_due;             /* see loss.h */
 	/* What was taken last. */
 	struct weft_topic_message message;
 	struct weft_trace_context trace;
@@ -372,6 +375,21 @@ struct topic_list_state {
 	uint64_t asked_ns; /* since when streams have waited for such a status; 0: none has */
 };
 
+/* A loss notice. It concerns the subscriptions that were open at until_ns, which may wrap: only ages are compared. */
+struct topic_notice {
+	bool is_set;
+	uint64_t until_ns;
+};
+
+/* loss.c */
+struct topic_losses {
+	uint64_t joined_ns; /* of a session: from when on a bridge was ready; WEFT_NEVER: it has met none */
+	/* Of a bridge. */
+	uint64_t held_until_ns; /* the grace time after its first session; WEFT_NEVER: it has had none */
+	bool has_new_session;
+	struct topic_notice for_sessions, for_hosts; /* the newest, for the peers that it has yet to find */
+};
+
 struct topic_core {
 	struct weft_worker *worker; /* for its loans, and the time of a burst */
 	uint64_t now_ns;            /* the caller sets it before each call */
@@ -409,6 +427,7 @@ struct topic_core {
 	uint64_t quiet_until_ns;         /* about that */
 	struct topic_recordings *recordings; /* NULL: not known yet */
 	struct topic_list_state list;
+	struct topic_losses losses;
 	uint64_t session_id; /* tells this session from an earlier one on its node */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */

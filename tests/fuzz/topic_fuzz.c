@@ -65,7 +65,7 @@ static void take_all(struct topic_subscription *subscription, uint64_t next[4])
 	while ((message = weft__topic_take(&core, subscription))) {
 		if (!message->missed) /* so that a sanitizer checks its bounds */
 			(void)weft_hash_bytes(message->data, message->len_bytes);
-		if (message->publisher >= 4)
+		if (message->publisher >= 4 || message->topic == subscription->pattern) /* a loss notice */
 			continue;
 		WEFT_ASSERT(message->sequence >= next[message->publisher]);
 		if (message->missed != WEFT_TOPIC_MISSED_UNKNOWN)

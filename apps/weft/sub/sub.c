@@ -194,12 +194,12 @@ static const char *loss_text(uint64_t reason)
 	}
 }
 
-static void print_report(const struct weft_topic_message *message)
+static void print_report(const struct sub *sub, const struct weft_topic_message *message)
 {
 	fflush(stdout);
 	if (!message->publisher)
 		fprintf(stderr, "weft sub: %s: may have missed messages: %s\n", message->topic,
-			loss_text(message->sequence));
+			sub->subscriber ? "contact with unknown publishers was lost" : loss_text(message->sequence));
 	else if (message->missed == WEFT_TOPIC_MISSED_UNKNOWN)
 		fprintf(stderr, "weft sub: %s: lost contact with publisher %016" PRIx64 " before message %" PRIu64 "\n",
 			message->topic, message->publisher, message->sequence);
@@ -228,7 +228,7 @@ static void print_message(const struct weft_topic_message *message, void *user)
 	if (sub->cluster.json)
 		print_json(sub, message);
 	else if (message->missed)
-		print_report(message);
+		print_report(sub, message);
 	else
 		print_text(sub, message);
 }

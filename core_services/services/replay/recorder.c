@@ -46,6 +46,10 @@ static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 		rc = weft_subscriber_next_any(subscribers, count, i ? 0 : deadline_ns, &index, &message);
 		if (rc == 0 && index == 0)
 			weft__replay_server_receive(&recorder->server, message);
+		else if (rc == 0 && !peers[index] && !message->publisher)
+			rc = weft__batch_add_note(&recorder->batch,
+						  &(struct replay_note){NOTE_LOSS,
+									.reason = WEFT_REPLAY_LOSS_DOWNTIME});
 		else if (rc == 0 && !peers[index])
 			rc = weft__batch_add(&recorder->batch, message, (struct replay_time){0});
 		else if (rc == 0)

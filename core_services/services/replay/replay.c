@@ -217,6 +217,10 @@ static int receive(struct weft_replay *replay, uint64_t deadline_ns)
 		return rc == -WEFT_EACCES ? denied(replay) : rc;
 	if (subscribers[index] == replay->reader.replies)
 		return receive_reply(replay, message);
+	if (!message->publisher) {
+		queue_report(replay, WEFT_REPLAY_LOSS_DOWNTIME);
+		return 0;
+	}
 	replay->held = message;
 	if (!replay->has_hold_expired)
 		replay->held_ns = replay_now();

@@ -205,7 +205,8 @@ struct weft_topic_message {
 	uint64_t publisher;
 	uint64_t sequence; /* each publisher counts from 1 */
 	/* Not 0: a report that this many messages, from sequence on, will not arrive. WEFT_TOPIC_MISSED_UNKNOWN: contact with the
-	 * publisher is lost, and it may have sent more; if contact returns, its messages continue from sequence */
+	 * publisher is lost, and it may have sent more; if contact returns, its messages continue from sequence. With publisher 0, any
+	 * publisher's messages may be missing, and topic is the subscriber's pattern */
 	uint64_t missed;
 	/* The message's trace context, or NULL. It is current in on_message. After weft_subscriber_next, make it
 	 * current yourself */

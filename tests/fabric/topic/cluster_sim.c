@@ -211,7 +211,7 @@ void sim_start(unsigned int index)
 	host->bridge->core.is_bridge = host->bridge->core.is_incomplete = true;
 	host->bridge->core.limits.streams *= 2;
 	host->hosts = (struct topic_hosts){.endpoint = host->bridge, .transport = &remote, .on_down = ignore_host};
-	host->to_session.peer = (struct topic_peer){.transport = &local};
+	host->to_session.peer = (struct topic_peer){.transport = &local, .origin = TOPIC_WAS_FIRST};
 	WEFT_ASSERT(weft__topic_peer_add(&host->bridge->core, &host->to_session.peer));
 	if (topic_is_away(&host->to_bridge.peer))
 		weft__topic_peer_resume(&host->session, &host->to_bridge.peer, true);

@@ -213,7 +213,10 @@ static void step(bool may_open)
 
 		while (sim.now_ns >= sink->stalled_until_ns &&
 		       (message = weft__topic_take(sink->core, &sink->subscription)))
-			check(sink, message);
+			if (message->publisher)
+				check(sink, message);
+			else
+				require(run.excused_until_ns, feeds, "a loss notice comes without a long outage");
 	}
 }
 

@@ -7,22 +7,15 @@
 
 #include <CUnit/CUnit.h>
 #include <stdio.h>
-#include <weft/log.h>
 
 #define ABSENT 2u
-#define IDLE_STREAMS 32u /* half of them are kept for an expired host, and a sixteenth for any one topic */
+#define EXPIRED_HOSTS 256u /* that a bridge keeps */
+#define IDLE_STREAMS 32u   /* half of them are kept for an expired host, and a sixteenth for any one topic */
 
 static struct topic_subscription subscription = {.pattern = ">"};
 static uint64_t accounted[UINT8_MAX + 1]; /* messages received or reported, by the first letter of their topic */
-static unsigned int succeeded, warnings;
-
-static void on_log(enum weft_log_level level, const char *component, const char *line, void *user)
-{
-	(void)level;
-	(void)component;
-	(void)user;
-	warnings += strstr(line, "may not be told of every gap") != NULL;
-}
+static unsigned int notices;
+static unsigned int succeeded;
 
 static void on_finished(struct topic_core *core, struct topic_stream *stream)
 {
@@ -36,7 +29,11 @@ static void run_for(uint64_t seconds)
 
 	for (uint64_t end_ns = sim.now_ns + seconds * 1000 * SIM_MS; sim.now_ns < end_ns; sim_step())
 		while ((message = weft__topic_take(&sim.hosts[ABSENT].session, &subscription)))
-			accounted[(uint8_t)*message->topic] += message->missed ?: 1;
+			if (message->publisher)
+				accounted[(uint8_t)*message->topic] += message->missed ?: 1;
+			else
+				notices += message->missed == WEFT_TOPIC_MISSED_UNKNOWN &&
+					   strcmp(message->topic, ">") == 0;
 }
 
 static void publish(const char *topic, unsigned int count)
@@ -51,20 +48,44 @@ static void publish(const char *topic, unsigned int count)
 	run_for(2);
 }
 
+static void open_cluster(void)
+{
+	memset(accounted, 0, sizeof accounted);
+	notices = 0;
+	subscription = (struct topic_subscription){.pattern = ">"};
+	sim_open(3, "hyparview", TOPIC_GRACE_NS, suite_seed());
+	CU_ASSERT_FATAL(weft__topic_subscribe(&sim.hosts[ABSENT].session, &subscription));
+	run_for(3);
+}
+
+static void cut_off(void)
+{
+	weft_overlay_sim_partition(sim.overlay, ABSENT, 1);
+	run_for(20);
+}
+
+static void reconnect(void)
+{
+	weft_overlay_sim_partition(sim.overlay, ABSENT, 0);
+	run_for(60);
+}
+
+static void close_cluster(void)
+{
+	weft__topic_unsubscribe(&sim.hosts[ABSENT].session, &subscription);
+	sim_close();
+}
+
 static void it_is_told_what_it_missed_and_fails_no_publisher(void)
 {
 	const struct topic_host *absent;
 	char topic[16];
 
-	weft_log_set_sink(on_log, WEFT_LOG_WARN, NULL);
-	sim_open(3, "hyparview", TOPIC_GRACE_NS, suite_seed());
+	open_cluster();
 	sim.hosts[0].session.on_finished = on_finished;
 	sim.hosts[0].bridge->core.limits.idle_streams = IDLE_STREAMS;
 	sim.hosts[ABSENT].session.limits.tombstones = IDLE_STREAMS;
-	CU_ASSERT_FATAL(weft__topic_subscribe(&sim.hosts[ABSENT].session, &subscription));
-	run_for(3);
-	weft_overlay_sim_partition(sim.overlay, ABSENT, 1);
-	run_for(20);
+	cut_off();
 	publish("early", 5);
 	run_for(660);
 	absent = weft__topic_host_find(&sim.hosts[0].hosts, weft_overlay_sim_id(sim.overlay, ABSENT));
@@ -76,19 +97,99 @@ static void it_is_told_what_it_missed_and_fails_no_publisher(void)
 	}
 	CU_ASSERT_EQUAL(succeeded, 3 * IDLE_STREAMS);
 	CU_ASSERT_EQUAL(sim.hosts[0].bridge->core.idle_count, IDLE_STREAMS / 2);
-	weft_overlay_sim_partition(sim.overlay, ABSENT, 0);
-	run_for(60);
-	CU_ASSERT_EQUAL(warnings, 1);
+	reconnect();
+	CU_ASSERT_EQUAL(notices, 1);
 	publish("last", 1);
 	CU_ASSERT(accounted['e'] == 5 && accounted['b'] && accounted['q'] == 1 && accounted['l'] == 1);
 	CU_ASSERT_EQUAL(sim.hosts[0].bridge->core.by_id.count, 0);
-	weft__topic_unsubscribe(&sim.hosts[ABSENT].session, &subscription);
-	sim_close();
+	close_cluster();
+}
+
+static void tell_of_host(uint64_t id, enum weft_overlay_state state, enum weft_overlay_reason reason)
+{
+	const struct weft_overlay_member member = {
+		.id = id, .name = "other", .addresses = "", .state = state, .reason = reason};
+
+	weft__topic_hosts_update(&sim.hosts[0].hosts, &member);
+}
+
+static void it_gets_a_notice_if_too_many_hosts_have_expired(void)
+{
+	uint64_t absent;
+
+	open_cluster();
+	absent = weft_overlay_sim_id(sim.overlay, ABSENT);
+	cut_off();
+	publish("early", 1);
+	tell_of_host(absent, WEFT_OVERLAY_DEAD, WEFT_OVERLAY_EXPIRED);
+	for (uint64_t id = 1; id <= EXPIRED_HOSTS; id++) {
+		struct weft__decoder interest = {(const uint8_t *)"\0\0other", sizeof "\0\0other", false};
+
+		tell_of_host(id, WEFT_OVERLAY_ALIVE, 0);
+		CU_ASSERT(weft__topic_interest_receive(&sim.hosts[0].bridge->core,
+						       &weft__topic_host_find(&sim.hosts[0].hosts, id)->peer, 0, 2,
+						       &interest));
+		tell_of_host(id, WEFT_OVERLAY_DEAD, 0);
+	}
+	run_for(6);
+	for (uint64_t id = 1; id <= EXPIRED_HOSTS; id++)
+		tell_of_host(id, WEFT_OVERLAY_DEAD, WEFT_OVERLAY_EXPIRED);
+	CU_ASSERT_PTR_NULL(weft__topic_host_find(&sim.hosts[0].hosts, absent));
+	reconnect();
+	CU_ASSERT(notices == 1 && !accounted['e']);
+	close_cluster();
+}
+
+static void it_gets_a_notice_from_a_weftd_that_has_never_known_it(void)
+{
+	struct topic_subscription later = {.pattern = ">"};
+
+	open_cluster();
+	cut_off();
+	sim_kill(0);
+	sim_start(0);
+	run_for(10);
+	publish("early", 1);
+	reconnect();
+	CU_ASSERT(notices == 1 && !accounted['e']);
+
+	/* The notice is acknowledged, and does not concern later subscribers. */
+	CU_ASSERT_EQUAL(weft__topic_host_find(&sim.hosts[0].hosts, weft_overlay_sim_id(sim.overlay, ABSENT))
+				->peer.loss.attempts,
+			1);
+	CU_ASSERT_FATAL(weft__topic_subscribe(&sim.hosts[ABSENT].session, &later));
+	sim_kill(ABSENT);
+	sim_start(ABSENT);
+	run_for(10);
+	CU_ASSERT(notices == 1 && !weft__topic_take(&sim.hosts[ABSENT].session, &later));
+	weft__topic_unsubscribe(&sim.hosts[ABSENT].session, &later);
+	close_cluster();
+}
+
+static void it_gets_no_notice_if_it_misses_nothing_unreported(void)
+{
+	open_cluster();
+	for (unsigned int host = 0; host < 3; host++) {
+		sim_kill(host);
+		run_for(20);
+		sim_start(host);
+		run_for(20);
+	}
+	cut_off();
+	publish("early", 5);
+	reconnect();
+	CU_ASSERT(!notices && accounted['e'] == 5);
+	close_cluster();
 }
 
 int main(int argc, char **argv)
 {
-	static const struct suite_case cases[] = {SUITE_CASE(it_is_told_what_it_missed_and_fails_no_publisher)};
+	static const struct suite_case cases[] = {
+		SUITE_CASE(it_is_told_what_it_missed_and_fails_no_publisher),
+		SUITE_CASE(it_gets_a_notice_if_too_many_hosts_have_expired),
+		SUITE_CASE(it_gets_a_notice_from_a_weftd_that_has_never_known_it),
+		SUITE_CASE(it_gets_no_notice_if_it_misses_nothing_unreported),
+	};
 
 	return suite_main("a long outage", cases, SUITE_COUNT(cases), argc, argv);
 }

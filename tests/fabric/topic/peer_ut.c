@@ -291,8 +291,10 @@ static void a_reported_loss_outlasts_a_restart_of_the_bridge(void)
 	close_publisher();
 	await_publisher(GRACE_STEPS + 1000);
 	CU_ASSERT(has_failed() && sinks[1].received == 100);
+	sinks[1].expects_notice = true;
 	net_start(NET_BRIDGE(1));
 	step(1000);
+	CU_ASSERT(!sinks[1].expects_notice);
 	sinks[1].next = published + 1;
 	close_world();
 }

@@ -65,6 +65,11 @@ static void check_trace(const struct weft_topic_message *message)
 
 static void check(struct sink *sink, const struct weft_topic_message *message)
 {
+	if (!message->publisher) {
+		CU_ASSERT(sink->expects_notice);
+		sink->expects_notice = false;
+		return;
+	}
 	if (!sink->next)
 		sink->first = sink->next = message->sequence;
 	CU_ASSERT_EQUAL_FATAL(message->sequence, sink->next);

@@ -17,6 +17,7 @@ struct sink {
 	unsigned int node;
 	unsigned int pace; /* messages for each step */
 	uint64_t first, next, received, missed, losses;
+	bool expects_notice; /* until a loss notice comes */
 };
 
 extern struct sink sinks[2 * NET_HOSTS_MAX];

@@ -190,7 +190,8 @@ class Topics(Workload):
         for (host, policy), subscriber in self.subscribers.items():
             seen: dict[str, list[Delivery]] = {topic: [] for topic in statuses}
             for line in map(json.loads, subscriber.stdout.split("\n")[:-1]):
-                seen[line["topic"]].append(Delivery(line["sequence"], line.get("data"), line.get("missed")))
+                if int(line["publisher"], 16):  # a loss notice excuses nothing, since all subscribers know the topic
+                    seen[line["topic"]].append(Delivery(line["sequence"], line.get("data"), line.get("missed")))
             for topic, deliveries in seen.items():
                 is_owed_all = policy == "block" and statuses[topic] == "0"
                 for text in checkers.delivered_or_reported(deliveries, self.COUNT, is_owed_all):

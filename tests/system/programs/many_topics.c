@@ -2,11 +2,14 @@
 /*
  * many_topics sub COUNT: prints how many messages, duplicates and reports came, once COUNT messages have.
  * many_topics pub COUNT: opens COUNT topics, publishes two messages on each, and closes at the end of its input.
+ * many_topics exit COUNT: publishes one message on each of COUNT topics, and exits without a turn of its worker.
+ * many_topics close COUNT: the same, but it closes.
  */
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <weft/simple.h>
 #include <weft/weft.h>
 
@@ -72,6 +75,21 @@ static int publish(struct weft_topics *topics, struct weft_worker *worker, unsig
 	return weft_topics_close(&topics) < 0 ? weft_fail(NULL) : 0;
 }
 
+static int publish_once(struct weft_topics *topics, unsigned int count, bool closes)
+{
+	struct weft_publisher *publisher;
+	char name[32];
+
+	for (unsigned int i = 0; i < count; i++) {
+		(void)snprintf(name, sizeof name, "many.%u", i);
+		if (weft_publisher_open(topics, name, NULL, &publisher) < 0 || weft_publish(publisher, "1", 1) < 0)
+			return weft_fail(NULL);
+	}
+	if (!closes)
+		_exit(0);
+	return weft_topics_close(&topics) < 0 ? weft_fail(NULL) : 0;
+}
+
 int main(int argc, char **argv)
 {
 	struct weft_node_opts opts;
@@ -87,7 +105,10 @@ int main(int argc, char **argv)
 	opts.worker_count = 0;
 	if (weft_node_open(&opts, &node) < 0 || weft_topics_open(node, weft_node_worker(node, 0), NULL, &topics) < 0)
 		return weft_fail(NULL);
-	status = (strcmp(argv[1], "sub") == 0 ? subscribe : publish)(topics, weft_node_worker(node, 0), count);
+	if (strcmp(argv[1], "exit") == 0 || strcmp(argv[1], "close") == 0)
+		status = publish_once(topics, count, strcmp(argv[1], "close") == 0);
+	else
+		status = (strcmp(argv[1], "sub") == 0 ? subscribe : publish)(topics, weft_node_worker(node, 0), count);
 	weft_node_close(&node);
 	return status;
 }

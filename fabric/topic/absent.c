@@ -1,0 +1,66 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * A bridge keeps streams for absent hosts only in memory. So it also creates a marker file for each such host, from which its successor
+ * knows that the host needs a loss notice.
+ */
+#include "topic/bridge.h"
+#include "topic/loss.h"
+
+#include <errno.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+#include <weft_internal/saved_recordings.h>
+
+static void path_of(const struct topic_host *host, char path[SAVED_RECORDINGS_PATH_BYTES])
+{
+	(void)snprintf(path, SAVED_RECORDINGS_PATH_BYTES, "%s%016llx", host->table->endpoint->bridge->marker_prefix,
+		       (unsigned long long)host->id);
+}
+
+/* Later subscriptions were unknown to the bridge that created the file. Only the wall clock spans a reboot. */
+static uint64_t age_of(const struct stat *file)
+{
+	time_t seconds = time(NULL) - file->st_mtime - 1;
+
+	return seconds > 0 && seconds < INT32_MAX ? (uint64_t)seconds * 1000000000 : 0;
+}
+
+void weft__topic_marker_load(struct topic_host *host)
+{
+	struct topic_core *core = topic_endpoint_core(host->table->endpoint);
+	char path[SAVED_RECORDINGS_PATH_BYTES];
+	struct stat file;
+
+	if (!host->is_added || host->marker != TOPIC_MARKER_UNKNOWN)
+		return;
+	path_of(host, path);
+	/* Its owner does not matter: a file of another user causes a needless notice, but must not prevent one. */
+	host->marker = lstat(path, &file) == 0 ? TOPIC_MARKER_PRESENT : TOPIC_MARKER_ABSENT;
+	if (host->marker == TOPIC_MARKER_PRESENT)
+		weft__topic_loss_notify(core, &host->peer, topic_max(age_of(&file), topic_join_margin_ns(core)));
+}
+
+/* A host that has returned has the grace time to take its streams. */
+static bool has_caught_up(const struct topic_peer *peer, bool has_streams)
+{
+	return !topic_is_away(peer) && !peer->loss.is_due && (!has_streams || peer->liveness.deadline_ns == WEFT_NEVER);
+}
+
+void weft__topic_marker_update(struct topic_host *host, bool has_streams)
+{
+	const struct topic_peer *peer = &host->peer;
+	char path[SAVED_RECORDINGS_PATH_BYTES];
+
+	if (host->marker == TOPIC_MARKER_PRESENT && has_caught_up(peer, has_streams)) {
+		path_of(host, path);
+		(void)unlink(path); /* or the host gets a needless notice after a restart */
+		host->marker = TOPIC_MARKER_ABSENT;
+	} else if (host->marker == TOPIC_MARKER_ABSENT && has_streams && topic_is_gone(peer) &&
+		   !weft_list_empty(&peer->interests)) {
+		path_of(host, path);
+		if (mknod(path, S_IFREG | 0600, 0) < 0 && errno != EEXIST)
+			weft_log(WEFT_LOG_WARN, "topic", "cannot create the marker file %s: %m", path);
+		host->marker = TOPIC_MARKER_PRESENT;
+	}
+}

@@ -1,0 +1,98 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A subscriber is told of a loss also where it has never heard of the publisher."""
+import json
+import signal
+
+import pytest
+
+from cluster import await_states
+from harness import eventually
+from topic_helpers import subscribe
+
+WILLS_MAX = 64
+NOTICE = {"publisher": "0" * 16, "sequence": 1, "missed": None}
+
+
+def reports(subscriber):
+    lines = subscriber.stdout.split("\n")[:-1]
+    return [message for message in map(json.loads, lines) if "missed" in message]
+
+
+def markers(host):
+    return set(host.run("find", "/var/tmp", "-name", "weft-absent-*").stdout.split())
+
+
+def check_exit(publishing, subscribing, program):
+    first, last = (subscribe(subscribing, f"many.{number}", "--json") for number in (0, WILLS_MAX))
+    for topic in "many.0", f"many.{WILLS_MAX}":
+        publishing.run("weft", "pub", "--wait", 1, topic, input="closes\n")
+    publishing.run(program("many_topics"), "close", WILLS_MAX + 1)
+    publishing.run(program("many_topics"), "exit", 1)
+    report, = eventually(lambda: reports(first), "the report")
+    assert int(report["publisher"], 16) and (report["topic"], report["sequence"]) == ("many.0", 1)
+    publishing.run("weft", "pub", f"many.{WILLS_MAX}", input="later\n")
+    last.expect("later")
+    assert not reports(last)
+    publishing.run(program("many_topics"), "exit", WILLS_MAX + 1)
+    assert eventually(lambda: reports(last), "the notice") == [{"topic": f"many.{WILLS_MAX}", **NOTICE}]
+
+
+def test_a_publisher_that_exits_before_its_first_offer_is_reported(host, program):
+    check_exit(host, host, program)
+
+
+@pytest.mark.full
+def test_a_publisher_that_exits_before_its_first_offer_is_reported_on_other_hosts(cluster, program):
+    check_exit(*cluster.up(2, "--grace", "10m", voters=1), program)
+
+
+@pytest.mark.full
+def test_only_the_stopped_subscriber_whose_socket_is_full_gets_a_notice(host, program):
+    subscriber, bystander = subscribers = [subscribe(host, pattern, "--json") for pattern in ("many.*", "other")]
+    for each in subscribers:
+        each.popen.send_signal(signal.SIGSTOP)
+    host.run(program("many_topics"), "close", 2000)
+    for each in subscribers:
+        each.popen.send_signal(signal.SIGCONT)
+    eventually(lambda: {"topic": "many.*", **NOTICE} in reports(subscriber), "the notice")
+    host.run("weft", "pub", "--wait", 1, "other", input="later\n")
+    bystander.expect("later")
+    assert not reports(bystander)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_weftd_remembers_an_absent_host_across_its_restart(cluster, restarts):
+    first, second = cluster.up(2, "--grace", "1s", voters=1)
+    earlier = markers(first)
+    subscriber = subscribe(second, "t", "--json")
+    first.run("weft", "pub", "--wait", 1, "t", input="1\n")
+    cluster.stop(second)
+    await_states([first], {"h1": "alive", "h2": "left"})
+    first.run("weft", "pub", "t", input="2\n", check=False)
+    eventually(lambda: markers(first) - earlier, "the marker")
+    if restarts:
+        cluster.restart(first, how=signal.SIGKILL)
+    cluster.start(second)
+    report, = eventually(lambda: reports(subscriber), "the report")
+    assert report == {"topic": "t", **NOTICE} if restarts else report["missed"] == 1
+    eventually(lambda: not markers(first) - earlier, "the marker's removal")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("topic", ["t", "local"])
+def test_a_local_subscriber_reports_what_was_published_without_weftd(cluster, topic):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    local, remote = subscribe(first, "*"), subscribe(second, "t", "--json")
+    first.run("weft", "pub", "--wait", 2, "t", input="before\n")
+    cluster.stop(first)
+    local.expect("weftd has gone")
+    first.run("weft", "pub", topic, input="meanwhile\n")
+    cluster.start(first)
+    first.await_cluster()
+    first.run("weft", "pub", "--wait", 2, "t", input="after\n")
+    remote.expect("after")
+    if topic == "t":
+        assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+    else:
+        assert not reports(remote)
