@@ -1,20 +1,21 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A bridge keeps streams for absent hosts only in memory. So it also creates a marker file for each such host, from which its successor
- * knows that the host needs a loss notice.
+ * A bridge keeps streams for absent hosts only in memory. So it also creates an empty marker file for each such host in weftd's data
+ * directory, from which its successor knows that the host needs a loss notice.
  */
 #include "topic/bridge.h"
 #include "topic/loss.h"
 
 #include <errno.h>
+#include <limits.h>
+#include <stdio.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-#include <weft_internal/saved_recordings.h>
 
-static void path_of(const struct topic_host *host, char path[SAVED_RECORDINGS_PATH_BYTES])
+static void path_of(const struct topic_host *host, char path[PATH_MAX])
 {
-	(void)snprintf(path, SAVED_RECORDINGS_PATH_BYTES, "%s%016llx", host->table->endpoint->bridge->marker_prefix,
+	(void)snprintf(path, PATH_MAX, "%s/had-absent-%016llx", host->table->endpoint->bridge->data_dir,
 		       (unsigned long long)host->id);
 }
 
@@ -29,16 +30,16 @@ static uint64_t age_of(const struct stat *file)
 void weft__topic_marker_load(struct topic_host *host)
 {
 	struct topic_core *core = topic_endpoint_core(host->table->endpoint);
-	char path[SAVED_RECORDINGS_PATH_BYTES];
+	char path[PATH_MAX];
 	struct stat file;
 
-	if (!host->is_added || host->marker != TOPIC_MARKER_UNKNOWN)
+	if (!host->table->endpoint->bridge->data_dir || !host->is_added || host->marker != TOPIC_MARKER_UNKNOWN)
 		return;
 	path_of(host, path);
-	/* Its owner does not matter: a file of another user causes a needless notice, but must not prevent one. */
 	host->marker = lstat(path, &file) == 0 ? TOPIC_MARKER_PRESENT : TOPIC_MARKER_ABSENT;
 	if (host->marker == TOPIC_MARKER_PRESENT)
-		weft__topic_loss_notify(core, &host->peer, topic_max(age_of(&file), topic_join_margin_ns(core)));
+		weft__topic_loss_notify(core, &host->peer, topic_max(age_of(&file), topic_join_margin_ns(core)),
+					TOPIC_LOSS_ANY);
 }
 
 /* A host that has returned has the grace time to take its streams. */
@@ -50,7 +51,7 @@ static bool has_caught_up(const struct topic_peer *peer, bool has_streams)
 void weft__topic_marker_update(struct topic_host *host, bool has_streams)
 {
 	const struct topic_peer *peer = &host->peer;
-	char path[SAVED_RECORDINGS_PATH_BYTES];
+	char path[PATH_MAX];
 
 	if (host->marker == TOPIC_MARKER_PRESENT && has_caught_up(peer, has_streams)) {
 		path_of(host, path);

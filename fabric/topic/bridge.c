@@ -203,7 +203,6 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 						  .on_undelivered = on_undelivered,
 						  .user = bridge};
 	struct topic_endpoint *endpoint = &bridge->endpoint;
-	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
 	int rc;
 
 	endpoint->core.is_bridge = true;
@@ -215,7 +214,6 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 		rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, weft_node_name(endpoint->node));
 	if (rc < 0)
 		return rc;
-	weft__absent_prefix(domain->id, domain->dir, bridge->marker_prefix);
 	/* Of several members on a host, one also serves the programs that name none. */
 	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_DEFAULT, opts, NULL);
 	if (rc < 0 && rc != -WEFT_EADDRINUSE)
@@ -422,6 +420,14 @@ void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool has_pee
 	core->list.is_saved = has_peers;
 	core->list.is_stale = !is_current;
 	core->is_interest_due = true;
+}
+
+void weft__topic_bridge_set_data_dir(struct weft_topic_bridge *bridge, const char *data_dir)
+{
+	bridge->data_dir = data_dir;
+	WEFT_LIST_FOR_EACH(at, &bridge->endpoint.core.peers)
+		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
+			weft__topic_marker_load(TOPIC_HOST(TOPIC_PEER(at)));
 }
 
 void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready)

@@ -13,7 +13,6 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <weft/mesh.h>
-#include <weft_internal/saved_recordings.h>
 
 #define TOPIC_LANES WEFT_CHANNEL_LANES_MAX
 #define TOPIC_ADDRESSES_BYTES 256u
@@ -97,9 +96,9 @@ struct weft_topic_bridge {
 	struct topic_hosts hosts;
 	uint64_t own_id, boot_id;
 	uint32_t uid;
-	uint64_t first_query_ns;                 /* of the catch-up */
-	uint64_t query_all_ns;                   /* when it stops relying on its neighbours */
-	char marker_prefix[ABSENT_PREFIX_BYTES]; /* of the paths in absent.c */
+	uint64_t first_query_ns; /* of the catch-up */
+	uint64_t query_all_ns;   /* when it stops relying on its neighbours */
+	const char *data_dir;    /* for absent.c, or NULL */
 	bool is_handing_over;
 	bool is_incomplete; /* as the shards were told */
 

@@ -12,11 +12,21 @@ static uint64_t age_of(const struct topic_core *core, const struct topic_notice 
 	return core->now_ns - notice->until_ns;
 }
 
-/* The newer of two notices covers the older. */
-static void merge(const struct topic_core *core, struct topic_notice *notice, uint64_t age_ns)
+/* The key is fixed: all versions must agree on the result. */
+uint64_t weft__topic_loss_filter(const char *pattern)
 {
-	if (!notice->is_set || age_ns < age_of(core, notice))
-		*notice = (struct topic_notice){true, core->now_ns - age_ns};
+	if (*pattern == '*' || *pattern == '>')
+		return TOPIC_LOSS_ANY;
+	return UINT64_C(1) << weft_siphash((const uint64_t[2]){0}, pattern, strcspn(pattern, ".")) % 64;
+}
+
+static void merge(const struct topic_core *core, struct topic_notice *notice, uint64_t age_ns, uint64_t filter)
+{
+	if (notice->is_set) {
+		age_ns = topic_min(age_ns, age_of(core, notice));
+		filter |= notice->filter;
+	}
+	*notice = (struct topic_notice){true, core->now_ns - age_ns, filter};
 }
 
 static void schedule(struct topic_core *core, struct topic_peer *peer)
@@ -30,49 +40,51 @@ static void schedule(struct topic_core *core, struct topic_peer *peer)
 }
 
 /* A host without subscribers is sent nothing, which keeps an idle cluster silent. */
-static void notify_if_interested(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns)
+static void notify_if_interested(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter)
 {
-	merge(core, &peer->loss.notice, age_ns);
+	merge(core, &peer->loss.notice, age_ns, filter);
 	peer->loss.number++;
 	if (peer->zone != TOPIC_ZONE_HOSTS || !weft_list_empty(&peer->interests))
 		schedule(core, peer);
 }
 
-void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns)
+void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter)
 {
-	notify_if_interested(core, peer, age_ns);
+	notify_if_interested(core, peer, age_ns, filter);
 	schedule(core, peer);
 }
 
-static void tell_subscriptions(struct topic_core *core, uint64_t age_ns)
+static void tell_subscriptions(struct topic_core *core, uint64_t age_ns, uint64_t filter)
 {
 	WEFT_LIST_FOR_EACH(at, &core->subscriptions) {
 		struct topic_subscription *subscription = TOPIC_SUBSCRIPTION(at);
 
 		/* Replays and recorders repair their own streams. */
-		if (core->now_ns - subscription->opened_ns < age_ns || weft__is_replay_topic(subscription->pattern))
+		if (core->now_ns - subscription->opened_ns < age_ns || weft__is_replay_topic(subscription->pattern) ||
+		    !(filter & weft__topic_loss_filter(subscription->pattern)))
 			continue;
 		subscription->is_notice_due = true;
 		topic_enlist(&core->ready, &subscription->in_ready);
 	}
 }
 
-static void forward(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns)
+static void forward(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter)
 {
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (weft__topic_forwards(from->group, TOPIC_PEER(at)->group))
-			notify_if_interested(core, TOPIC_PEER(at), age_ns);
-	merge(core, from->zone == TOPIC_ZONE_HOSTS ? &core->losses.for_sessions : &core->losses.for_hosts, age_ns);
+			notify_if_interested(core, TOPIC_PEER(at), age_ns, filter);
+	merge(core, from->zone == TOPIC_ZONE_HOSTS ? &core->losses.for_sessions : &core->losses.for_hosts, age_ns,
+	      filter);
 }
 
-void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns)
+void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter)
 {
 	if (core->is_bridge && weft__topic_may_publish_any(core, from))
-		forward(core, from, age_ns);
+		forward(core, from, age_ns, filter);
 	/* Other hosts owe a session nothing from before its host was part of the cluster. */
 	else if (!core->is_bridge &&
 		 (!topic_is_bridge(from) || topic_after(core->losses.joined_ns, age_ns) <= core->now_ns))
-		tell_subscriptions(core, age_ns);
+		tell_subscriptions(core, age_ns, filter);
 }
 
 static int send_loss(struct topic_core *core, struct topic_peer *peer, enum loss_kind kind, uint64_t id,
@@ -81,8 +93,10 @@ static int send_loss(struct topic_core *core, struct topic_peer *peer, enum loss
 	struct weft__encoder out = topic_frame(core, TOPIC_LOSS, id, number);
 
 	weft__encode_uint(&out, kind, 1);
-	if (kind == LOSS_NOTICE)
+	if (kind == LOSS_NOTICE) {
 		weft__encode_uint(&out, age_of(core, &peer->loss.notice), 8);
+		weft__encode_uint(&out, peer->loss.notice.filter, 8);
+	}
 	return peer->transport->send_control(peer, out.buffer, out.len_bytes);
 }
 
@@ -91,6 +105,7 @@ bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, 
 			      struct weft__decoder *in)
 {
 	uint64_t kind = weft__decode_uint(in, 1), age_ns = kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0;
+	uint64_t filter = kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0;
 
 	if (in->failed || kind > LOSS_ACK || age_ns > INT64_MAX)
 		return false;
@@ -99,7 +114,7 @@ bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, 
 	if (kind == LOSS_ACK || core->data_worker)
 		return true;
 	if (peer->loss.received != id + number)
-		weft__topic_loss_report(core, peer, age_ns);
+		weft__topic_loss_report(core, peer, age_ns, filter);
 	peer->loss.received = id + number;
 	if (peer->zone == TOPIC_ZONE_HOSTS)
 		(void)send_loss(core, peer, LOSS_ACK, id, number); /* or the notice comes again */
@@ -143,13 +158,14 @@ void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer)
 		losses->held_until_ns = topic_min(losses->held_until_ns, topic_after(core->now_ns, core->grace_ns));
 		losses->has_new_session |= peer->origin == TOPIC_CAME_LATER;
 		if (losses->for_sessions.is_set && peer->origin == TOPIC_WAS_FIRST)
-			notify_if_interested(core, peer, age_of(core, &losses->for_sessions));
+			notify_if_interested(core, peer, age_of(core, &losses->for_sessions),
+					     losses->for_sessions.filter);
 		return;
 	}
 	if (losses->for_hosts.is_set)
-		notify_if_interested(core, peer, age_of(core, &losses->for_hosts));
+		notify_if_interested(core, peer, age_of(core, &losses->for_hosts), losses->for_hosts.filter);
 	if (have_publishers_run(core))
-		notify_if_interested(core, peer, topic_join_margin_ns(core));
+		notify_if_interested(core, peer, topic_join_margin_ns(core), TOPIC_LOSS_ANY);
 }
 
 void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer)
@@ -170,7 +186,7 @@ void weft__topic_loss_on_close(struct topic_core *core, const struct topic_reade
 		return;
 	if (!reader->is_closing && !reader->is_for_primary && !weft__is_replay_topic(stream->topic) &&
 	    (!stream->end || topic_max(reader->acked, reader->start) < stream->end))
-		weft__topic_loss_notify(core, reader->peer, 0);
+		weft__topic_loss_notify(core, reader->peer, 0, weft__topic_loss_filter(stream->topic));
 }
 
 static bool wants(const struct topic_peer *peer, const char *topic)
@@ -189,5 +205,5 @@ void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stre
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (topic_is_bridge(TOPIC_PEER(at)) && wants(TOPIC_PEER(at), stream->topic))
-			weft__topic_loss_notify(core, TOPIC_PEER(at), 0);
+			weft__topic_loss_notify(core, TOPIC_PEER(at), 0, weft__topic_loss_filter(stream->topic));
 }

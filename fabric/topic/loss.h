@@ -1,17 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Loss notices. A stream reports its own gaps. Where no stream is left to do so, a notice tells the subscriptions behind a peer that
- * messages of any publisher may be missing. It has an age, and concerns only the subscriptions that are older.
+ * messages of any publisher may be missing. It has an age, and concerns only the subscriptions that are older. It also has a
+ * Bloom filter of the first tokens of its topics, which spares most subscriptions of other applications.
  */
 #ifndef WEFT_TOPIC_LOSS_H
 #define WEFT_TOPIC_LOSS_H
 
 #include "topic/protocol.h"
 
-/* Sends the peer a notice as soon as it can be reached. It replaces an older one. */
-void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns);
+#define TOPIC_LOSS_ANY UINT64_MAX /* the filter of unknown topics */
+
+/* The filter of a topic or a pattern. */
+uint64_t weft__topic_loss_filter(const char *pattern);
+/* Sends the peer a notice as soon as it can be reached. It merges with an older one. */
+void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter);
 /* Tells this session's subscriptions, or the peers that this bridge forwards to, that the peer's messages may be missing. */
-void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns);
+void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter);
 bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t number,
 			      struct weft__decoder *in);
 /* Sends the peer's notice if it is due. Returns when to call again. */

@@ -45,20 +45,12 @@ static uint64_t network_namespace(void)
 	return cookie;
 }
 
-static uint64_t scope_of(const char *dir)
-{
-	return *dir ? weft_siphash((const uint64_t[2]){0}, dir, strlen(dir)) : network_namespace();
-}
-
 /* Of the names in the shared directory. Their ends are random, or another user could take a name first. */
 static void shared_prefix(uint64_t domain, const char *dir, char out[PREFIX_BYTES])
 {
-	snprintf(out, PREFIX_BYTES, "weft-recordings-%016" PRIx64 "-", domain + scope_of(dir));
-}
+	uint64_t scope = *dir ? weft_siphash((const uint64_t[2]){0}, dir, strlen(dir)) : network_namespace();
 
-void weft__absent_prefix(uint64_t domain, const char *dir, char out[ABSENT_PREFIX_BYTES])
-{
-	snprintf(out, ABSENT_PREFIX_BYTES, SHARED_DIR "/weft-absent-%016" PRIx64 "-", domain + scope_of(dir));
+	snprintf(out, PREFIX_BYTES, "weft-recordings-%016" PRIx64 "-", domain + scope);
 }
 
 /* A container sees only this one. */
@@ -171,10 +163,7 @@ int weft__saved_recordings_write(uint64_t domain, const char *dir, const void *d
 int weft__saved_recordings_delete(const char *cluster, const char *member, const char *dir)
 {
 	int rc = weft__saved_recordings_write(weft__topic_domain_id(cluster, member), dir, NULL, 0);
-	char absent[ABSENT_PREFIX_BYTES];
 
-	weft__absent_prefix(weft__topic_domain_id(cluster, member), dir, absent);
-	rc = write_shared(absent + sizeof SHARED_DIR, NULL, 0) ?: rc;
 	return weft__saved_recordings_write(weft__topic_domain_id(cluster, ""), dir, NULL, 0) ?: rc;
 }
 

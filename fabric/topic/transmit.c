@@ -341,7 +341,7 @@ static void leave_tail(struct topic_core *core, const struct topic_reader *reade
 	struct topic_peer *peer = reader->peer;
 
 	if (peer->transport->send_control(peer, core->frame, offer(core, reader)) < 0)
-		weft__topic_loss_notify(core, peer, 0);
+		weft__topic_loss_notify(core, peer, 0, weft__topic_loss_filter(stream->topic));
 	if (first && reader->cursor < stream->next) {
 		peer->transport->send_control(peer, core->frame,
 					      weft__topic_step_gap(core, stream, 0, first).frame_bytes);

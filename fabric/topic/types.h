@@ -379,6 +379,7 @@ struct topic_list_state {
 struct topic_notice {
 	bool is_set;
 	uint64_t until_ns;
+	uint64_t filter; /* of its topics: see loss.h */
 };
 
 /* loss.c */

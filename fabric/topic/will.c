@@ -98,16 +98,26 @@ static void revoke_wills(struct connection *connection)
 		connection->wills.sent = 0;
 }
 
+static bool needs_any_will(const struct connection *connection)
+{
+	WEFT_LIST_FOR_EACH(at, &connection->endpoint->wills)
+		if (needs_will(connection, WEFT_CONTAINER_OF(at, struct topic_stream, in_wills)))
+			return true;
+	return false;
+}
+
+/* When the session closes, a peer that has not answered must not cause a false report at the others. */
 void weft__topic_wills_poll(struct topic_endpoint *endpoint)
 {
 	WEFT_LIST_FOR_EACH(at, &endpoint->wills) {
-		if (!is_announced(endpoint, WEFT_CONTAINER_OF(at, struct topic_stream, in_wills)))
+		if (is_announced(endpoint, WEFT_CONTAINER_OF(at, struct topic_stream, in_wills)))
+			weft_list_remove(at);
+		else if (!endpoint->is_closing)
 			return;
-		weft_list_remove(at);
 	}
 	endpoint->has_wills = false;
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
-		if (CONNECTION(at)->wills.sent)
+		if (CONNECTION(at)->wills.sent && !needs_any_will(CONNECTION(at)))
 			revoke_wills(CONNECTION(at));
 }
 
@@ -159,6 +169,6 @@ void weft__topic_wills_execute(struct connection *connection)
 			weft__topic_local_receive(connection, will->offer, will->len_bytes);
 	}
 	if (connection->wills.is_for_all)
-		weft__topic_loss_report(core, &connection->peer, 0);
+		weft__topic_loss_report(core, &connection->peer, 0, TOPIC_LOSS_ANY);
 	weft__topic_wills_free(connection);
 }

@@ -55,6 +55,8 @@ def check_guarantees(cluster, program, count, seconds, workers):
     end = time.monotonic() + float(os.environ.get("WEFT_FAULTS_SECONDS", seconds))
     while time.monotonic() < end:
         nemesis.run(next(rounds))
+        for workload in workloads:
+            workload.check_round()
     for host in cluster.hosts:
         nemesis.await_healthy(host)
 

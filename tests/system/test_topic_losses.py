@@ -7,9 +7,11 @@ import pytest
 
 from cluster import await_states
 from harness import eventually
+from replay_helpers import record, store
 from topic_helpers import subscribe
 
 WILLS_MAX = 64
+DOWNTIME = 1
 NOTICE = {"publisher": "0" * 16, "sequence": 1, "missed": None}
 
 
@@ -19,7 +21,7 @@ def reports(subscriber):
 
 
 def markers(host):
-    return set(host.run("find", "/var/tmp", "-name", "weft-absent-*").stdout.split())
+    return list(host.directory.rglob("had-absent-*"))
 
 
 def check_exit(publishing, subscribing, program):
@@ -64,19 +66,18 @@ def test_only_the_stopped_subscriber_whose_socket_is_full_gets_a_notice(host, pr
 @pytest.mark.parametrize("restarts", [True, False])
 def test_a_weftd_remembers_an_absent_host_across_its_restart(cluster, restarts):
     first, second = cluster.up(2, "--grace", "1s", voters=1)
-    earlier = markers(first)
     subscriber = subscribe(second, "t", "--json")
     first.run("weft", "pub", "--wait", 1, "t", input="1\n")
     cluster.stop(second)
     await_states([first], {"h1": "alive", "h2": "left"})
     first.run("weft", "pub", "t", input="2\n", check=False)
-    eventually(lambda: markers(first) - earlier, "the marker")
+    eventually(lambda: markers(first), "the marker")
     if restarts:
         cluster.restart(first, how=signal.SIGKILL)
     cluster.start(second)
     report, = eventually(lambda: reports(subscriber), "the report")
     assert report == {"topic": "t", **NOTICE} if restarts else report["missed"] == 1
-    eventually(lambda: not markers(first) - earlier, "the marker's removal")
+    eventually(lambda: not markers(first), "the marker's removal")
 
 
 @pytest.mark.full
@@ -84,6 +85,8 @@ def test_a_weftd_remembers_an_absent_host_across_its_restart(cluster, restarts):
 def test_a_local_subscriber_reports_what_was_published_without_weftd(cluster, topic):
     first, second = cluster.up(2, "--grace", "10m", voters=1)
     local, remote = subscribe(first, "*"), subscribe(second, "t", "--json")
+    bystander = subscribe(second, "other", "--json")
+    first.run("weft", "pub", "--wait", 2, "other", input="before\n")
     first.run("weft", "pub", "--wait", 2, "t", input="before\n")
     cluster.stop(first)
     local.expect("weftd has gone")
@@ -96,3 +99,50 @@ def test_a_local_subscriber_reports_what_was_published_without_weftd(cluster, to
         assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
     else:
         assert not reports(remote)
+    first.run("weft", "pub", "--wait", 2, "other", input="after\n")
+    bystander.expect("after")
+    assert not reports(bystander)
+
+
+def test_a_recorder_and_a_live_replay_pass_a_notice_on(host, program):
+    def notices(output):
+        return [line for line in map(json.loads, output.split("\n")[:-1]) if not int(line["publisher"], 16)]
+
+    def logged():
+        return notices(host.run("weft", "sub", "--json", "--until-caught-up", "many.*").stdout)
+
+    recorder = record(host, pattern="many.*")
+    store(host, "many.first", "1\n")
+    assert not logged()
+    live = host.start("weft", "sub", "--json", "--from", "start", "many.*")
+    store(host, "many.first", "2\n", subscribers=2)
+    host.run(program("many_topics"), "exit", WILLS_MAX + 1)
+    notice, = eventually(logged, "the notice in the log")
+    assert (notice["topic"], notice["sequence"], notice["missed"]) == ("many.*", DOWNTIME, None)
+    eventually(lambda: notices(live.stdout), "the first notice")
+    assert recorder.stop() == 0
+    count = len(notices(live.stdout))
+    host.run(program("many_topics"), "exit", WILLS_MAX + 1)
+    eventually(lambda: len(notices(live.stdout)) > count, "the notice without a recorder")
+    store(host, "many.first", "last\n")
+    live.expect("last")
+
+
+@pytest.mark.full
+def test_short_lived_publishers_and_a_rolling_restart_without_one_host_cause_no_notice(cluster):
+    *running, down = cluster.up(4)
+    subscribers = [subscribe(host, "t", "--json") for host in running]
+    subscribe(down, "t")
+    running[0].run("weft", "pub", "--wait", 4, "t", input="first\n")
+    cluster.stop(down)
+    await_states(running, {**{host.name: "alive" for host in running}, down.name: "left"})
+    for restarted in running:
+        cluster.restart(restarted)
+        for host in running:
+            host.run("weft", "pub", "--wait", 3, "t", input="1\n", check=False)
+            host.run("bash", "-c", "for i in {1..10}; do echo $i | weft pub t; echo $i | weft pub unread; done",
+                     check=False)
+    running[0].run("weft", "pub", "--wait", 3, "t", input="last\n", check=False)
+    for subscriber in subscribers:
+        subscriber.expect("last")
+        assert not reports(subscriber)

@@ -23,6 +23,14 @@ void weft_recorder_opts_init(struct weft_recorder_opts *opts, size_t size)
 	weft_opts_fill(opts, size, &defaults, sizeof defaults);
 }
 
+/* The publishers of a named recording wait for its recorders, and fail without them. */
+static int note_loss_notice(struct weft_recorder *recorder)
+{
+	const struct replay_note loss = {NOTE_LOSS, .reason = WEFT_REPLAY_LOSS_DOWNTIME};
+
+	return recorder->membership.control ? 0 : weft__batch_add_note(&recorder->batch, &loss);
+}
+
 static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 {
 	struct weft_subscriber *subscribers[2 + WEFT_RECORDERS_MAX] = {recorder->requests, recorder->messages};
@@ -47,9 +55,7 @@ static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 		if (rc == 0 && index == 0)
 			weft__replay_server_receive(&recorder->server, message);
 		else if (rc == 0 && !peers[index] && !message->publisher)
-			rc = weft__batch_add_note(&recorder->batch,
-						  &(struct replay_note){NOTE_LOSS,
-									.reason = WEFT_REPLAY_LOSS_DOWNTIME});
+			rc = note_loss_notice(recorder);
 		else if (rc == 0 && !peers[index])
 			rc = weft__batch_add(&recorder->batch, message, (struct replay_time){0});
 		else if (rc == 0)

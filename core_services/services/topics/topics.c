@@ -8,6 +8,7 @@
 #include "runtime/service.h"
 
 #include <weft/topic.h>
+#include <weft_internal/replay_topics.h>
 
 struct daemon_topics {
 	struct weft_topic_bridge *bridge; /* NULL without a mesh */
@@ -55,8 +56,10 @@ static int open_bridge(struct weftd_service *service)
 	opts.data_worker_count = context->data_worker_count;
 	rc = weft_topic_bridge_open(context->node, context->worker, context->mesh, &opts, &topics->bridge);
 	authorize_topics(service);
-	if (rc == 0)
+	if (rc == 0) {
+		weft__topic_bridge_set_data_dir(topics->bridge, config->member->data_dir);
 		weft_topic_bridge_set_ready(topics->bridge, topics->is_ready);
+	}
 	/* The host that founds the cluster has no id for it at its first start. */
 	recordings_attach(&topics->recordings, context->worker, topics->bridge,
 			  config->member->group || config->enrollment_address);

@@ -44,6 +44,8 @@ WEFT_API void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge,
  * the store. Thread: the bridge's.
  */
 WEFT_API void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool has_peers, bool is_current);
+/* Where the bridge remembers absent hosts across a restart; NULL: nowhere. Keeps data_dir. Thread: the bridge's. */
+WEFT_API void weft__topic_bridge_set_data_dir(struct weft_topic_bridge *bridge, const char *data_dir);
 
 /* Stands for a named recording in frames and files. 0 for NULL, and never otherwise. */
 static inline uint64_t weft__recording_hash(const char *name)

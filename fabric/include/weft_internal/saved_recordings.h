@@ -12,7 +12,6 @@
 #include <weft/node.h>
 
 #define SAVED_RECORDINGS_PATH_BYTES 320
-#define ABSENT_PREFIX_BYTES 48
 
 /* Both names together would not fit into a socket's address. The key is fixed: all versions must agree on the result. */
 static inline uint64_t weft__topic_domain_id(const char *cluster, const char *member)
@@ -34,7 +33,5 @@ WEFT_API int weft__saved_recordings_delete(const char *cluster, const char *memb
 /* Gives a descriptor of the newest file of a trusted user, such as those of uids, or returns -1. */
 WEFT_API int weft__saved_recordings_open(uint64_t domain, const char *dir, const uint32_t *uids, unsigned int uid_count,
 					 char path[SAVED_RECORDINGS_PATH_BYTES]);
-/* The path of a domain's marker files for absent hosts, without the host's id. */
-void weft__absent_prefix(uint64_t domain, const char *dir, char out[ABSENT_PREFIX_BYTES]);
 
 #endif

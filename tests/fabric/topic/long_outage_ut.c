@@ -78,10 +78,12 @@ static void close_cluster(void)
 
 static void it_is_told_what_it_missed_and_fails_no_publisher(void)
 {
+	struct topic_subscription unrelated = {.pattern = "unrelated.>"};
 	const struct topic_host *absent;
 	char topic[16];
 
 	open_cluster();
+	CU_ASSERT_FATAL(weft__topic_subscribe(&sim.hosts[ABSENT].session, &unrelated));
 	sim.hosts[0].session.on_finished = on_finished;
 	sim.hosts[0].bridge->core.limits.idle_streams = IDLE_STREAMS;
 	sim.hosts[ABSENT].session.limits.tombstones = IDLE_STREAMS;
@@ -98,7 +100,8 @@ static void it_is_told_what_it_missed_and_fails_no_publisher(void)
 	CU_ASSERT_EQUAL(succeeded, 3 * IDLE_STREAMS);
 	CU_ASSERT_EQUAL(sim.hosts[0].bridge->core.idle_count, IDLE_STREAMS / 2);
 	reconnect();
-	CU_ASSERT_EQUAL(notices, 1);
+	CU_ASSERT(notices == 1 && !weft__topic_take(&sim.hosts[ABSENT].session, &unrelated));
+	weft__topic_unsubscribe(&sim.hosts[ABSENT].session, &unrelated);
 	publish("last", 1);
 	CU_ASSERT(accounted['e'] == 5 && accounted['b'] && accounted['q'] == 1 && accounted['l'] == 1);
 	CU_ASSERT_EQUAL(sim.hosts[0].bridge->core.by_id.count, 0);

@@ -37,6 +37,9 @@ class Workload:
         """Counts of successes. Each must grow before the faults and after them."""
         raise NotImplementedError
 
+    def check_round(self) -> None:
+        """Asserts what must hold after each round of faults."""
+
     def check(self) -> Iterable[str]:
         """Ends the history on the healed cluster, and returns the violations."""
         raise NotImplementedError
@@ -160,11 +163,13 @@ class Topics(Workload):
     """Each host runs one publisher after another, each on a new topic, once all subscribers have confirmed."""
     name = "topics"
     COUNT = 60
+    NOTICE = {"topic": "faults.>", "publisher": "0" * 16, "sequence": 1, "missed": None}
 
     def start(self) -> None:
         places = [(host, "block") for host in self.hosts] + [(self.hosts[-1], "drop-oldest")]
         self.subscribers = {(host.name, policy): host.start("weft", "sub", "--json", "--policy", policy, "faults.>")
                             for host, policy in places}
+        self.members = [host.member for host in self.cluster.hosts]
         self.stop = self.log.with_suffix(".stop")
         script = f"""exec 9<> <(:); for ((n = 0; ; n++)); do
             [ ! -e {self.stop} ] || exit 0
@@ -179,6 +184,11 @@ class Topics(Workload):
         return [sum(line.startswith(f"faults.{host.name}.") and line.endswith(" 0") for line in lines)
                 for host in self.hosts]
 
+    def check_round(self) -> None:
+        if self.members == [host.member for host in self.cluster.hosts]:
+            notified = [place for place, subscriber in self.subscribers.items() if "0" * 16 in subscriber.stdout]
+            assert not notified, f"{notified} have a loss notice, although no weftd has restarted"
+
     def check(self) -> Iterable[str]:
         self.stop.touch()
         assert all(publisher.wait() == 0 for publisher in self.publishers)
@@ -190,7 +200,7 @@ class Topics(Workload):
         for (host, policy), subscriber in self.subscribers.items():
             seen: dict[str, list[Delivery]] = {topic: [] for topic in statuses}
             for line in map(json.loads, subscriber.stdout.split("\n")[:-1]):
-                if int(line["publisher"], 16):  # a loss notice excuses nothing, since all subscribers know the topic
+                if line != self.NOTICE:  # it excuses no missing message, since all subscribers know the topic
                     seen[line["topic"]].append(Delivery(line["sequence"], line.get("data"), line.get("missed")))
             for topic, deliveries in seen.items():
                 is_owed_all = policy == "block" and statuses[topic] == "0"

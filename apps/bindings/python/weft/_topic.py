@@ -21,7 +21,10 @@ def has_local_subscriber(loop: Loop) -> bool:
 
 
 class TopicMessage(NamedTuple):
-    """If missed is not 0, there is no data: that many messages from `sequence` on will not arrive."""
+    """If missed is not 0, there is no data: that many messages from `sequence` on will not arrive.
+
+    If their number is unknown, missed is 2**64 - 1. If their topic is unknown too, topic is the subscriber's pattern.
+    """
     topic: str
     data: bytes
     sequence: int
