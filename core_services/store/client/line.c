@@ -64,6 +64,8 @@ int weft__line_open(struct weft_control *control, const struct offer *offer)
 	weft_channel_opts_init(&channel, sizeof channel);
 	channel.max_message_bytes = CHUNK_MAX_BYTES;
 	channel.request_window = CHUNKS_OUT_MAX + 1;
+	/* Each call is repeated or fails, so the death of weftd must not fail the program's weft_flush. */
+	channel.tolerates_loss = true;
 	rc = weft_channel_open(control->node, offer->channel, &channel, &line->channel);
 	if (rc < 0)
 		goto free_line;
