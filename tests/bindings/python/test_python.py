@@ -672,6 +672,9 @@ def test_names_leases_and_watches_survive_a_restart_of_weftd_but_not_a_new_clust
         watch, lease = cluster.watch_registry("late"), cluster.lease(600, **WAIT)
         assert watch.receive(**WAIT).kind == "synced"
         cluster.set("restart", "key", 1, lease=lease, **WAIT)
+        weftd.process.popen.send_signal(signal.SIGSTOP)
+        os.waitpid(weftd.process.pid, os.WUNTRACED)
+        assert error_of(cluster.sync, timeout=0.01) == "WEFT_ETIMEDOUT"
         weftd.process.kill()
         with pytest.raises(weft.Timeout, match="no weftd answers"):
             client.send("@late", b"", timeout=0.05)
@@ -681,6 +684,7 @@ def test_names_leases_and_watches_survive_a_restart_of_weftd_but_not_a_new_clust
         client.send("@late", b"hello", **WAIT)
         assert server.receive(**WAIT).data == b"hello" and values(cluster, "restart") == {"key": 1}
         lease.check()
+        b.flush(**WAIT)  # what weftd left unread is no loss of the program's
 
         weftd.process.kill()
         weftd.start("new")
@@ -699,6 +703,134 @@ def test_a_lock_passes_to_the_next(weftd):
             lock.check()
         with pytest.raises(weft.ClosedError):
             held.check()
+
+
+def test_the_garbage_collector_ends_no_lock_lease_or_name(weftd, python):
+    holder = python("""if True:
+        import gc, time, weft
+        node = weft.Node()
+        weft.Cluster().lock("kept")
+        weft.Cluster().register("kept-own")
+        weft.Cluster(node).register("kept-shared")
+        lease = weft.Cluster(weft.Node()).lease(600).id
+        gc.collect()
+        with weft.Cluster(node) as cluster:
+            cluster.set("kept", "key", 1, lease=lease)
+        print(len([loop for loop in weft._loop.loops.copy() if not loop.closing]), "nodes")
+        time.sleep(600)""")
+    holder.expect("nodes")
+    assert holder.stdout == "4 nodes\n"
+    with weft.Cluster() as cluster:
+        cluster.sync(**WAIT)
+        assert error_of(cluster.lock, "kept", wait=False, **WAIT) == "WEFT_EEXIST"
+        assert cluster.instances("kept-own") and cluster.instances("kept-shared")
+
+
+def test_a_cluster_that_holds_nothing_is_collected_and_a_name_ends_with_its_node(weftd):
+    node, cluster = weft.Node(), weft.Cluster()
+    weft.Cluster(node).register("short", **WAIT)
+    cluster.lock("short-lock", **WAIT).close()
+    cluster.lease(600, **WAIT).close()
+    cluster.register("short-own", **WAIT)
+    cluster.unregister("short-own", **WAIT)
+    loops = node._loop, cluster._loop
+    del node, cluster
+    eventually(lambda: all(loop.closing for loop in loops))
+
+
+def test_the_threads_and_tasks_of_a_cluster_take_turns_at_a_lock(weftd):
+    order = []
+
+    def in_thread(number):
+        with cluster.lock("shared", **WAIT) as lock:
+            order.append(lock.token)
+            assert error_of(cluster.lock, "shared", **WAIT) == "WEFT_EEXIST"
+            assert order[-1] == lock.token
+
+    async def in_task(number):
+        with await cluster.lock_async("shared", **WAIT):
+            order.append(number)
+            await asyncio.sleep(0)
+            assert order[-1] == number
+
+    async def run():
+        with await cluster.lock_async("shared", **WAIT):
+            tasks = [asyncio.create_task(in_task(number)) for number in range(4)]
+            await asyncio.sleep(0)
+            tasks.pop(0).cancel()
+            with pytest.raises(weft.Timeout, match="another thread or task"):
+                await asyncio.to_thread(cluster.lock, "shared", timeout=0)
+            assert error_of(cluster.lock, "shared") == "WEFT_EEXIST"
+            with pytest.raises(weft.Error, match="already"):
+                await cluster.lock_async("shared")
+        await asyncio.gather(*tasks)
+
+    with weft.Cluster() as cluster, ThreadPoolExecutor(4) as pool:
+        asyncio.run(run())
+        assert order == [1, 2, 3]
+        order.clear()
+        list(pool.map(in_thread, range(8)))
+        assert order == sorted(set(order)) and len(order) == 8
+        cluster.lock("shared", **WAIT)
+        waiter = pool.submit(error_of, cluster.lock, "shared", **WAIT)
+        eventually(lambda: cluster._waiters)
+        cluster.close()
+        assert waiter.result() == "WEFT_ECLOSED"
+
+
+@pytest.mark.parametrize("kind", ["channel", "topic", "watch"])
+def test_a_task_that_always_finds_a_message_can_be_canceled_and_loses_none(weftd, pair, kind):
+    a, client, b, server = pair
+    got = []
+
+    async def read():
+        async for message in source:
+            got.append(message.value if kind == "watch" else message.data)
+            time.sleep(0.005)
+
+    async def run():
+        task = asyncio.create_task(read())
+        while not got:
+            await asyncio.sleep(0)
+        task.cancel()
+        await asyncio.wait([task])
+        assert task.cancelled()
+
+    with weft.Cluster(b) as cluster:
+        publisher, subscriber = a.publisher("busy"), b.subscribe("busy")
+        source, send = {"channel": (server, lambda data: client.send("b", data, **WAIT)),
+                        "topic": (subscriber, publisher.publish),
+                        "watch": (cluster.watch("busy"), lambda data: cluster.set("busy", "k", data, **WAIT))}[kind]
+        publisher.wait_for_subscribers(**WAIT)
+        for number in range(8):
+            send(bytes([number]))
+        asyncio.run(run())
+        assert len(got) == 1
+        assert [source.receive(**WAIT) for _ in range(7)]
+        assert error_of(source.receive, timeout=0) == "WEFT_ETIMEDOUT"
+
+
+@pytest.mark.full
+def test_a_watch_that_has_ended_keeps_saying_so(weftd):
+    with weft.Cluster() as cluster:
+        revision = cluster.set("compacted", "key", 0, **WAIT)
+        for number in range(75):
+            cluster.set("compacted", "key", bytes([number]) * 1_000_000, **WAIT)
+        watch = cluster.watch("compacted", from_revision=revision)
+        assert [error_of(watch.receive, **WAIT) for _ in range(2)] == ["WEFT_ECOMPACTED"] * 2
+
+
+def test_a_failing_close_at_exit_does_not_keep_nodes_from_closing(python):
+    process = python("""if True:
+        import atexit
+        atexit.register(lambda: print(node._loop.closing))
+        import weft
+        def fail():
+            raise weft.Error(5, "a consumer cannot commit")
+        node = weft.Node()
+        weft._base.close_at_exit(fail, fail)""")
+    assert (process.wait(), process.stdout) == (0, "True\n")
+    assert process.stderr == "weft: [Errno 5] a consumer cannot commit\n"
 
 
 def test_job():

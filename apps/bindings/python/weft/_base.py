@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The C library, its errors, and conversions of arguments and memory."""
 import atexit
+import contextlib
 import importlib.util
 import os
 import sys
@@ -178,8 +179,18 @@ os.register_at_fork(after_in_child=at_exit.clear)
 
 @atexit.register
 def _close_all() -> None:
+    def report(failure: threading.ExceptHookArgs, hook: Any = threading.excepthook) -> None:
+        """A daemon thread that waits in a call has not failed when the exit closes its object."""
+        if not (isinstance(failure.exc_value, ClosedError) and failure.thread and failure.thread.daemon):
+            hook(failure)
+
+    threading.excepthook = report
     while at_exit:
-        at_exit.popitem()[1]()
+        try:
+            at_exit.popitem()[1]()
+        except Error as failure:  # the nodes must still deliver their messages
+            with contextlib.suppress(OSError, ValueError):
+                print(f"weft: {failure}", file=sys.stderr)
 
 
 def close_at_exit(key: object, close: Callable[[], object]) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import operator
+import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
@@ -439,6 +440,8 @@ class Channel(Handle):
 
     async def receive_async(self, *, timeout: float | None = None) -> Message:
         """The asyncio form of receive()."""
+        if time.monotonic() > self._slice_end:
+            await self._run_other_tasks()
         if found := self._loop.fast.receive(self._queue, False):
             peer, data, event = found
             return _Request(self, peer, data, event) if event else Message(self, peer, data)

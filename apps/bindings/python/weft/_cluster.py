@@ -1,15 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Configuration, registry and locks, through the weftd of this host."""
+import asyncio
 import contextlib
 import functools
 import threading
+import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
-from typing import Any, Literal, NamedTuple, Self, get_args
+from typing import Any, Generic, Literal, NamedTuple, Self, get_args
 
 from ._base import AGAIN, NEVER, NULL, Error, check, deadline, decode, encode, error, ffi, lib, optional, options
 from ._control import Connection
-from ._loop import Events, Handle, Operation, T, awaitable, blocking, pop, take
+from ._loop import Events, Handle, Operation, T, awaitable, blocking, first, pop, stalled, take
 from ._node import Node
+from ._order import Waiters, in_order
 from ._value import Value, from_c, from_encoding, to_c
 
 REVOKE_WAIT_S = 1.0  # how long closing a lease waits for weftd
@@ -63,24 +66,42 @@ class _Child(Handle):
         self._loop = loop = cluster._loop
         self._pointer = pointer = ffi.new(f"struct weft_{kind} **")
         handler, self._queue = loop.listen()
-        children, key = cluster._children, object()
+        children, held, key = cluster._children, cluster._held, object()
 
         def close() -> None:
             children.discard(key)
             if pointer[0]:
                 getattr(lib, f"weft_{kind}_close")(pointer)
             on_close()
+            held.pop(key, None)
             loop.forget(handler)
 
         self._key, loop.closers[key] = key, close
         children.add(key)
-        check(start(ffi.cast("void *", handler), pointer))
+        try:
+            check(start(ffi.cast("void *", handler), pointer))
+        except BaseException:
+            loop.closers.pop(key)()
+            raise
 
     def _next(self) -> Operation[tuple[int, int, str, bytes]]:
         while not self._queue:
             self._check_open()
             yield self._queue
         return take(self._queue)
+
+    def _hold(self) -> None:
+        """Keeps the connection and its node open until this is closed, even if nothing refers to them."""
+        self._cluster._held[self._key] = self._cluster.node
+
+
+class _Contender(NamedTuple):
+    """Who holds or awaits a lock."""
+    thread: threading.Thread
+    task: "asyncio.Task[Any] | None"  # None for a blocking call
+
+    def can_wait_for(self, other: "_Contender") -> bool:
+        return self.thread is not other.thread or bool(self.task and other.task and self.task is not other.task)
 
 
 class Lock(_Child):
@@ -155,30 +176,46 @@ class Lease(_Child):
             super().__del__()
 
 
-class Watch(_Child):
-    """From Cluster.watch()."""
+class _Watch(_Child, Generic[T]):
+    def _receive(self) -> Operation[T]:
+        raise NotImplementedError
 
-    def _receive(self, *, timeout: float | None = None) -> Operation[Entry]:
+    def receive(self, *, timeout: float | None = None) -> T:
         """Waits for the next change."""
-        _, revision, path, data = yield from self._next()
-        return Entry(path, from_encoding(data), revision)
+        return self._loop.run(self._receive(), timeout)
 
-    receive, receive_async = blocking(_receive), awaitable(_receive)
+    async def receive_async(self, *, timeout: float | None = None) -> T:
+        """The asyncio form of receive()."""
+        if time.monotonic() > self._slice_end:
+            await self._run_other_tasks()
+        return await self._loop.run_async(self._receive(), timeout)
 
-    def __iter__(self) -> Iterator[Entry]:
+    def __iter__(self) -> Iterator[T]:
         while True:
             yield self.receive()
 
-    async def __aiter__(self) -> AsyncIterator[Entry]:
+    async def __aiter__(self) -> AsyncIterator[T]:
         while True:
             yield await self.receive_async()
 
 
-class RegistryWatch(_Child):
+class Watch(_Watch[Entry]):
+    """From Cluster.watch(). Once it has ended, as with WEFT_ECOMPACTED, every receive raises that error."""
+
+    def _receive(self) -> Operation[Entry]:
+        while not self._queue:
+            self._check_open()
+            yield self._queue
+        if (event := first(self._queue)).status < 0:
+            raise error(event.status, decode(event.text))
+        _, revision, path, data = take(self._queue)
+        return Entry(path, from_encoding(data), revision)
+
+
+class RegistryWatch(_Watch[RegistryEvent]):
     """From Cluster.watch_registry()."""
 
-    def _receive(self, *, timeout: float | None = None) -> Operation[RegistryEvent]:
-        """Waits for the next event."""
+    def _receive(self) -> Operation[RegistryEvent]:
         while not self._queue:
             self._check_open()
             self._cluster._control.check_cluster("Cluster")
@@ -190,16 +227,6 @@ class RegistryWatch(_Child):
         found = ffi.from_buffer("struct weft_instance *", data)
         return RegistryEvent(kind, _instance(found), kind in ("added", "changed") and not found.conditions, revision)
 
-    receive, receive_async = blocking(_receive), awaitable(_receive)
-
-    def __iter__(self) -> Iterator[RegistryEvent]:
-        while True:
-            yield self.receive()
-
-    async def __aiter__(self) -> AsyncIterator[RegistryEvent]:
-        while True:
-            yield await self.receive_async()
-
 
 class Cluster(Handle):
     """Connects to the weftd of this host. Registered names lead to `node`; by default it opens one of its own."""
@@ -209,12 +236,16 @@ class Cluster(Handle):
         self._loop = loop = self.node._loop
         self._control = control = Connection(loop)
         children: set[object] = set()
-        self._children = children
+        held: dict[object, Node | None] = {}  # for each lock, lease and registered name, the node that it keeps open
+        self._children, self._held, self._owns_node = children, held, node is None
+        self._contenders: dict[str, _Contender] = {}  # by lock; weftd allows a connection only one
+        self._waiters: Waiters = {}
 
         def close() -> None:
             while children:
                 loop.closers.pop(children.pop())()
             control.close()
+            held.clear()
 
         def connect() -> None:
             try:
@@ -224,6 +255,11 @@ class Cluster(Handle):
                 loop.connecting = False
             self._own(close)
         loop.call(connect)
+
+    def __del__(self) -> None:
+        """The garbage collector ends no lock, lease or registration."""
+        if self._key is not None and not self._held:
+            super().__del__()
 
     def _connection(self) -> Any:
         self._check_open()
@@ -323,6 +359,7 @@ class Cluster(Handle):
             self._loop.later(lease._closer())
             raise
         lease.id = number
+        lease._hold()
         return lease
 
     def _entries(self, namespace: str, prefix: str = "", *, timeout: float | None = None) -> Operation[list[Entry]]:
@@ -354,11 +391,13 @@ class Cluster(Handle):
         texts = {"endpoint": optional(endpoint), "tags": optional(tags)}
         opts = options("register", unique=unique, **texts)
         token: int = yield from self._call(lib.weft_registry_register_async, "registered", timeout, encode(name), opts)
+        self._held[name] = self.node if self._owns_node else None  # a name ends with the program's own node
         return token
 
     def _unregister(self, name: str, *, timeout: float | None = None) -> Operation[None]:
         """Ends a registration."""
         yield from self._call(lib.weft_registry_unregister_async, "registered", timeout, encode(name))
+        self._held.pop(name, None)
 
     def _lookup(self, name: str, *, wait: bool = False, timeout: float | None = None) -> Operation[Instance]:
         """The oldest available instance of a name. Raises NotFoundError, or waits for one."""
@@ -388,20 +427,49 @@ class Cluster(Handle):
         return self._loop.call(RegistryWatch, self, "registry_watch", lambda user, out: lib.weft_registry_watch(
             self._connection(), optional(scope), _callback("registry"), user, out))
 
-    def _lock(self, name: str, *, permits: int = 1, wait: bool = True, timeout: float | None = None) -> Operation[Lock]:
-        """Acquires a cluster-wide lock, or one permit of a semaphore. After an error the request is withdrawn."""
+    def _await_contenders(self, name: str, caller: _Contender) -> Operation[None]:
+        """Waits for the other threads and tasks that use this lock through this Cluster."""
+        def cause() -> str:
+            return f"another thread or task of this Cluster holds or awaits {name}"
+
+        def wait() -> Operation[None]:
+            while (other := self._contenders.get(name)) and caller.can_wait_for(other):
+                yield from stalled(None, cause)
+
+        if not (other := self._contenders.get(name)) or caller.can_wait_for(other):
+            event_loop = caller.task and caller.task.get_loop()
+            yield from in_order(self._loop, self._waiters, (name, event_loop), wait(), cause)
+
+    def _lock(self, name: str, permits: int, wait: bool, task: "asyncio.Task[Any] | None") -> Operation[Lock]:
+        caller, contenders = _Contender(threading.current_thread(), task), self._contenders
+
         def start(user: Any, out: Any) -> int:
             opts = options("lock", permits=permits, no_wait=not wait, user=user)
             return int(lib.weft_lock_acquire_async(self._connection(), encode(name), opts, NEVER, _callback("lock"),
                                                    out))
 
-        lock = Lock(self, "lock", start)
+        if wait:
+            yield from self._await_contenders(name, caller)
+        lock = Lock(self, "lock", start, lambda: contenders.get(name) is caller and contenders.pop(name))
         try:
+            contenders[name] = caller
             lock.token = (yield from lock._next())[1]
         except BaseException:
             self._loop.later(lock._closer())
             raise
+        lock._hold()
         return lock
+
+    def lock(self, name: str, *, permits: int = 1, wait: bool = True, timeout: float | None = None) -> Lock:
+        """Acquires a cluster-wide lock, or one permit of a semaphore. After an error the request is withdrawn.
+
+        A Cluster holds a name once, so its threads and tasks take turns. The holder itself gets WEFT_EEXIST.
+        """
+        return self._loop.run(self._lock(name, permits, wait, None), timeout)
+
+    async def lock_async(self, name: str, *, permits: int = 1, wait: bool = True, timeout: float | None = None) -> Lock:
+        """The asyncio form of lock()."""
+        return await self._loop.run_async(self._lock(name, permits, wait, asyncio.current_task()), timeout)
 
     sync, sync_async = blocking(_sync), awaitable(_sync)
     set, set_async = blocking(_set), awaitable(_set)
@@ -412,4 +480,3 @@ class Cluster(Handle):
     register, register_async = blocking(_register), awaitable(_register)
     unregister, unregister_async = blocking(_unregister), awaitable(_unregister)
     lookup, lookup_async = blocking(_lookup), awaitable(_lookup)
-    lock, lock_async = blocking(_lock), awaitable(_lock)

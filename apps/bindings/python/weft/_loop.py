@@ -22,9 +22,8 @@ from collections.abc import Callable, Coroutine, Generator
 from queue import Empty, SimpleQueue
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from ._base import (LINGER_S, NEVER, ClosedError, Error, FastPath, Resource, Timeout, address_of, check_threads,
-                    close_at_exit, closed, deadline, decode, encode, error, ffi, forked, lib, new_simple_queue,
-                    read_only, view)
+from ._base import (LINGER_S, NEVER, Error, FastPath, Resource, Timeout, address_of, check_threads, close_at_exit,
+                    closed, deadline, decode, encode, error, ffi, forked, lib, new_simple_queue, read_only, view)
 from ._views import CHECK_S, Views
 
 T = TypeVar("T")
@@ -39,6 +38,7 @@ HANDOVER_S = 0.005  # how long the background thread leaves the worker to caller
 RETRY_NS = 50_000_000  # sleepers without a queue try again at least this often
 SHORT_TIMEOUT_S = 0.004  # a caller with so little time does not wait in the worker
 STALL_S = 2
+TASK_SLICE_S = 0.001  # how long a task that always finds a message may keep its event loop
 LOCK_CHECK_S = 0.05  # how often a caller that waits for the lock checks whether to give up
 
 _inside: set[int] = set()  # threads that hold the lock of a loop
@@ -411,12 +411,6 @@ def _close_loops() -> None:
                 break
         return loop.wait_closed(0)
 
-    def report(failure: threading.ExceptHookArgs, hook: Any = threading.excepthook) -> None:
-        """A daemon thread that waits in a call has not failed when the exit closes its node."""
-        if not (isinstance(failure.exc_value, ClosedError) and failure.thread and failure.thread.daemon):
-            hook(failure)
-
-    threading.excepthook = report
     for loop in closing:
         loop.close(wait=False)
     if late := [loop.name for loop in closing if not finishes(loop)]:
@@ -450,6 +444,12 @@ class Handle(Resource):
     """Something that is open on a node."""
     _loop: Loop
     _key: object = None
+    _slice_end = 0.0
+
+    async def _run_other_tasks(self) -> None:
+        """For a receive that comes after _slice_end. It takes its message afterwards, so a cancellation loses none."""
+        await asyncio.sleep(0)
+        self._slice_end = time.monotonic() + TASK_SLICE_S
 
     def _own(self, close: Callable[[], object]) -> None:
         """close, which must not refer to self, runs once: on close(), garbage collection or the node's close."""

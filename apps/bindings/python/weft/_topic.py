@@ -2,6 +2,7 @@
 """Publish and subscribe."""
 import asyncio
 import re
+import time
 from collections.abc import AsyncIterator, Iterator
 from typing import Any, NamedTuple
 
@@ -208,6 +209,8 @@ class Subscriber(Handle):
 
     async def receive_async(self, *, timeout: float | None = None) -> TopicMessage:
         """The asyncio form of receive()."""
+        if time.monotonic() > self._slice_end:
+            await self._run_other_tasks()
         if found := self._receive_at_once(False):
             return found
         return await self._loop.run_async(self._receive(), timeout)
