@@ -20,11 +20,19 @@ cluster_test_() ->
           ?CASE(shell(A, [{"WEFT_SECURITY", "none"}, {"ERL_ZFLAGS", "-kernel inet_dist_use_interface {127,0,0,2}"}])),
           ?CASE(shell(A, [])),
           ?CASE(found_without_listen(A)),
+          {timeout, 120, ?_test(run(A, fun large_first_message/0))},
           ?CASE(stopped_peer(A, B)),
           ?CASE(busy_peer(A)),
           ?CASE(killed_without_icmp()),
           ?CASE(first_node_of_host_exits(A, B, C))]
      end}.
+
+%% It is not fragmented. If its cost grew with the square of its size, it would take minutes.
+large_first_message() ->
+    Large = binary:copy(rand:bytes(1000), 300000),
+    Peer = start('large@127.0.0.4', [{"ERL_ZFLAGS", "-hidden"} | host("127.0.0.4")]),
+    ?assertEqual(erlang:crc32(Large), erpc:call('large@127.0.0.4', erlang, crc32, [Large])),
+    peer:stop(Peer).
 
 %% The new node pings one member, and global connects it to the others from both sides at once.
 joins(Count) ->

@@ -198,7 +198,11 @@ reconnect(Node) ->
     [begin
          true = erlang:disconnect_node(Node),
          until(fun() -> net_adm:ping(Node) =:= pong end)
-     end || _ <- lists:seq(1, 70)].
+     end || _ <- lists:seq(1, 70)],
+    %% A term that is sent before the connection is up is one packet, however large.
+    true = erlang:disconnect_node(Node),
+    Large = binary:copy(rand:bytes(1001), 3000),
+    until(fun() -> rpc:call(Node, erlang, crc32, [Large]) =:= erlang:crc32(Large) end).
 
 back_pressure(Node) ->
     Receiver = spawn(Node, fun Discard() -> receive {done, From} -> From ! done; _ -> Discard() end end),

@@ -9,7 +9,8 @@ module_test_() ->
      [{spawn, {timeout, 120, Test}}
       || Test <- [fun sizes/0, fun back_pressure/0, fun owner_exit/0, fun misuse/0, fun topics/0,
                   fun large_topic_message/0, fun waiting_send_sleeps/0, fun many_senders/0, fun cache/0,
-                  fun bulk/0, fun requests/0, fun abandoned_requests/0, fun shedding/0, fun stop/0]]}.
+                  fun bulk/0, fun requests/0, fun abandoned_requests/0, fun shedding/0, fun waiting_requests/0,
+                  fun stop/0]]}.
 
 peer_name_test() ->
     ?assertEqual(<<"a.host.example">>, weft:peer_name('a@host.example')),
@@ -219,10 +220,45 @@ cache() ->
         Blobs = [weft:cache_get(Key, #{}) || Key <- [Id, "model"]],
         ?assert(erlang:memory(binary) - Before < 1 bsl 20),
         ?assert([{ok, Data}, {ok, Data}] =:= Blobs),
-        ?assertMatch({error, {enoent, _}}, weft:cache_get("other", #{}))
+        ?assertMatch({error, {enoent, _}}, weft:cache_get("other", #{})),
+        ?assertError(badarg, weft:cache_put(atom, #{})),
+        stalled_cache(integer_to_list(Pid))
     after
         os:cmd("kill " ++ integer_to_list(Pid))
     end.
+
+%% Reading a file needs a dirty I/O scheduler.
+stalled_cache(OsPid) ->
+    Get = fun() -> exit(element(1, weft:cache_get("model", #{timeout => infinity}))) end,
+    IsBlocked = fun({Pid, _}) -> process_info(Pid, status) =/= {status, runnable} end,
+    os:cmd("kill -STOP " ++ OsPid),
+    Callers = [spawn_monitor(Get) || _ <- lists:seq(1, 2 * erlang:system_info(dirty_io_schedulers))],
+    until(fun() -> lists:all(IsBlocked, Callers) end),
+    ?assertMatch({ok, _}, file:read_file(code:which(?MODULE))),
+    os:cmd("kill -CONT " ++ OsPid),
+    [?assertEqual(ok, receive {'DOWN', Monitor, _, _, Result} -> Result end) || {_, Monitor} <- Callers].
+
+%% The window has room for 16 of them. The others wait, and expire or die with their callers without being sent.
+waiting_requests() ->
+    {Channel, Sender} = loopback("window", #{requests => true, active => 0}),
+    Ask = fun(N) ->
+              {Pid, _} = Caller = spawn_monitor(fun() -> exit(weft:request(Sender, <<N>>, infinity)) end),
+              until(fun() -> process_info(Pid, status) =:= {status, waiting} end),
+              Caller
+          end,
+    Callers = lists:map(Ask, lists:seq(1, 100)),
+    {Killed, _} = Ask(0),
+    ?assertMatch({error, {etimedout, _}}, weft:request(Sender, <<0>>, 10)),
+    Work = fun() -> [process_info(Pid, reductions) || {Pid, _} <- Callers] end,
+    until(fun() -> Before = Work(), timer:sleep(50), Work() =:= Before end), % they do not poll
+    exit(Killed, kill),
+    receive {'DOWN', _, _, Killed, _} -> ok end,
+    {_, Last} = Ask(101),
+    ok = weft:set_active(Channel, true),
+    Serve = fun() -> receive {weft_request, Channel, _, Call, <<N>>} -> ok = weft:reply(Call, <<N>>), N end end,
+    ?assertEqual(lists:seq(1, 101), lists:sort([Serve() || _ <- lists:seq(1, 101)])),
+    ?assertEqual([{ok, <<N>>} || N <- lists:seq(1, 101)],
+                 [receive {'DOWN', Monitor, _, _, Result} -> Result end || Monitor <- [M || {_, M} <- Callers] ++ [Last]]).
 
 stop() ->
     {_, Sender} = loopback("stop", #{}),

@@ -228,8 +228,8 @@ with_cache(Use, Options) ->
                 ok -> with_cache(Use, Options);
                 Error -> Error
             end;
-        Cache ->
-            Use(Cache, Timeout)
+        {Cache, Direct} ->
+            weft_cache_queue:run(Direct, fun() -> Use(Cache, Timeout) end)
     end.
 
 connect_cache({_, Cluster, Member} = Key, Timeout) ->
@@ -238,7 +238,7 @@ connect_cache({_, Cluster, Member} = Key, Timeout) ->
         true -> ok;
         ok ->
             case weft_nif:cache_open(Cluster, Member, Timeout) of
-                {ok, Cache} -> persistent_term:put(Key, Cache);
+                {ok, Cache} -> persistent_term:put(Key, {Cache, atomics:new(1, [])});
                 Error -> Error
             end;
         Error -> Error

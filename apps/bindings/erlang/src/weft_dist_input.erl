@@ -14,7 +14,10 @@
                      active = false :: boolean(), % the runtime has taken the port over
                      closed = false :: boolean(), % by the peer; what is buffered is still read
                      reader :: pid() | undefined, % waits for a packet of the handshake
-                     buffer = <<>> :: binary()}).
+                     buffer = <<>> :: binary(),
+                     %% More of the buffer's first packet, newest first. Appending each piece would copy the whole buffer.
+                     pieces = [] :: [binary()],
+                     pieces_bytes = 0 :: non_neg_integer()}).
 -record(state, {channel :: reference(),
                 acceptor :: pid() | undefined,
                 connections = #{} :: #{key() => #connection{}},
@@ -88,9 +91,7 @@ message(Peer, Tag, Data, #state{channel = Channel, acceptor = Acceptor, connecti
                 Rest -> State#state{connections = Connections#{Key := Connection#connection{buffer = Rest}}}
             end;
         {?DATA, _} ->
-            update(Key, fun(#connection{buffer = Old} = Connection) ->
-                            Connection#connection{buffer = <<Old/binary, Data/binary>>}
-                        end, State);
+            update(Key, fun(Connection) -> append(Data, Connection) end, State);
         {?CLOSE, _} ->
             request({close, Key}, State);
         {?ACCEPT, #{Key := #connection{controller = Controller}}} ->
@@ -101,6 +102,12 @@ message(Peer, Tag, Data, #state{channel = Channel, acceptor = Acceptor, connecti
         _ ->
             State
     end.
+
+append(Data, #connection{buffer = <<Size:32, Start/binary>>, pieces = Pieces, pieces_bytes = Bytes} = Connection)
+  when byte_size(Start) + Bytes + byte_size(Data) < Size ->
+    Connection#connection{pieces = [Data | Pieces], pieces_bytes = Bytes + byte_size(Data)};
+append(Data, #connection{buffer = Buffer, pieces = Pieces} = Connection) ->
+    Connection#connection{buffer = iolist_to_binary([Buffer | lists:reverse(Pieces, [Data])]), pieces = [], pieces_bytes = 0}.
 
 update(Key, Change, #state{connections = Connections} = State) ->
     case Connections of

@@ -1,12 +1,12 @@
 %% SPDX-License-Identifier: Apache-2.0
 %% @private The process that owns this VM's weft node. It polls the worker, hands messages to the owners of handles, closes
-%% the handles of owners that exit, and retries sends that met back-pressure while their callers wait.
+%% the handles of owners that exit, and retries sends and requests that met back-pressure while their callers wait.
 %% It spins only for the module weft. For distribution it sleeps at once, and the ports poll (c_src/port_poll.c).
 -module(weft_node).
 -behaviour(gen_server).
 
 -export([start/1, stop/0, stop_or_linger/1, call/1, call_running/1, call_running/2]).
--export([close/1, flush/2, send/4, locate/1, locate_cached/1]).
+-export([close/1, flush/2, send/4, wait/3, locate/1, locate_cached/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
 -include("weft_dist.hrl").
@@ -34,7 +34,7 @@
                 silent = #{} :: #{binary() => ExpiresUs :: integer()}, % peers whose hosts did not answer a lookup
                 owners = #{} :: #{reference() => {pid(), Monitor :: reference()}},
                 dist_senders = #{} :: #{reference() => []}, % those handles that belong to distribution
-                waiting = #{} :: #{reference() => [{gen_server:from(), non_neg_integer(), [binary()], integer() | infinity}]},
+                waiting = #{} :: weft_waiting:queues(),
                 dist :: weft_dist_input:state() | undefined,
                 poll_port :: port() | undefined, % opens with the first connection
                 delegated = false :: boolean(), % the last poll has resumed that port, so no further one is due
@@ -102,10 +102,14 @@ flush_until(Publisher, Deadline) ->
 send(Handle, Tag, Data, Timeout) when Timeout =:= infinity; is_integer(Timeout), Timeout >= 0 ->
     Pieces = erlang:iolist_to_iovec(Data),
     case weft_nif:send(Handle, Tag, Pieces) of
-        again when Timeout =:= infinity -> call_running({send, Handle, Tag, Pieces, infinity});
-        again -> call_running({send, Handle, Tag, Pieces, now_us() + 1000 * Timeout});
+        again -> wait({send, Handle}, fun() -> weft_nif:send(Handle, Tag, Pieces) end, Timeout);
         Result -> Result
     end.
+
+%% Has the server repeat an attempt that has returned `again'. The caller owns a handle that it returns.
+-spec wait(weft_waiting:key(), weft_waiting:attempt(), timeout()) -> ok | {ok, reference()} | weft:error().
+wait(Key, Attempt, infinity) -> call_running({wait, Key, Attempt, infinity});
+wait(Key, Attempt, Timeout) -> call_running({wait, Key, Attempt, now_us() + 1000 * Timeout}).
 
 %% Looks up an Erlang node on another host, unless the user gave its address.
 -spec locate(node()) -> {ok, known | found | absent | silent} | weft:error().
@@ -214,9 +218,8 @@ pace(Server, Monitor, Node) ->
         {'DOWN', Monitor, _, _, _} -> weft_nif:close_node(Node)
     end.
 
-handle_call({send, Handle, Tag, Pieces, Deadline}, From, #state{waiting = Waiting} = State) ->
-    Queue = maps:get(Handle, Waiting, []) ++ [{From, Tag, Pieces, Deadline}],
-    {noreply, retry(State#state{waiting = Waiting#{Handle => Queue}}), {continue, poll}};
+handle_call({wait, Key, Attempt, Deadline}, From, #state{waiting = Waiting} = State) ->
+    {noreply, retry(State#state{waiting = weft_waiting:add(Key, From, Attempt, Deadline, Waiting)}), {continue, poll}};
 handle_call(stop, _, State) ->
     {stop, normal, close_node(State), State};
 handle_call(stop_or_linger, From, #state{name = Name, owners = Owners, dist_senders = DistSenders} = State) ->
@@ -466,26 +469,11 @@ notify(Handle, Message, #state{owners = Owners} = State) ->
 retry(#state{waiting = Waiting} = State) when map_size(Waiting) =:= 0 ->
     State;
 retry(#state{waiting = Waiting} = State) ->
-    Left = maps:filtermap(fun(Handle, Queue) -> case retry(Handle, Queue) of [] -> false; Rest -> {true, Rest} end end,
-                          Waiting),
-    State#state{waiting = Left}.
+    {Ended, Left} = weft_waiting:retry(Waiting),
+    lists:foldl(fun answer/2, State#state{waiting = Left}, Ended).
 
-retry(_, []) ->
-    [];
-retry(Handle, [{From, Tag, Pieces, FirstDeadline} | Rest] = Queue) ->
-    case weft_nif:send(Handle, Tag, Pieces) of
-        more ->
-            Queue;
-        again ->
-            Now = now_us(),
-            _ = FirstDeadline =< Now andalso weft_nif:cancel_send(Handle),
-            {Late, Left} = lists:partition(fun({_, _, _, Deadline}) -> Deadline =< Now end, Queue),
-            Error = {error, {etimedout, <<"the receiver is not there or is behind; nothing was sent">>}},
-            lists:foreach(fun({Caller, _, _, _}) -> gen_server:reply(Caller, Error) end, Late),
-            Left;
-        Result ->
-            gen_server:reply(From, Result),
-            retry(Handle, Rest)
-    end.
+answer({{Caller, _} = From, Result}, State) ->
+    gen_server:reply(From, Result),
+    case Result of {ok, Handle} -> own(Handle, Caller, State); _ -> State end.
 
 now_us() -> erlang:monotonic_time(microsecond).

@@ -1,10 +1,8 @@
 %% SPDX-License-Identifier: Apache-2.0
-%% @private Sends requests and replies, and waits in the caller while there is no room for a request.
+%% @private Sends requests and replies.
 -module(weft_request).
 
 -export([start/3, call/3, reply/2]).
-
--define(RETRY_MS, 1).
 
 -spec start(reference(), iodata(), timeout()) -> {ok, reference()} | weft:error().
 start(Sender, Data, infinity) -> start_until(Sender, iolist_to_binary(Data), infinity);
@@ -12,14 +10,11 @@ start(Sender, Data, Ms) when is_integer(Ms), Ms >= 0 -> start_until(Sender, ioli
 
 %% The server starts it, so that it knows the owner before it can poll the reply.
 start_until(Sender, Binary, Deadline) ->
-    case weft_node:call_running({open, fun(_) -> weft_nif:request(Sender, Binary, time_left(Deadline)) end}) of
-        again ->
-            case time_left(Deadline) of
-                0 -> {error, {etimedout, <<"the receiver is not there or is behind; nothing was sent">>}};
-                _ -> timer:sleep(?RETRY_MS), start_until(Sender, Binary, Deadline)
-            end;
-        Result ->
-            Result
+    Caller = self(),
+    Attempt = fun() -> weft_nif:request(Sender, Binary, time_left(Deadline)) end,
+    case weft_node:call_running({open, fun(_) -> Attempt() end}) of
+        again -> weft_node:wait({request, Sender}, fun() -> is_process_alive(Caller) andalso Attempt() end, time_left(Deadline));
+        Result -> Result
     end.
 
 -spec call(reference(), iodata(), timeout()) -> {ok, binary()} | weft:error().
