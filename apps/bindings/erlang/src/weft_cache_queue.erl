@@ -36,7 +36,8 @@ handle_call(Call, From, {Free, Queue}) -> start_next(Free, queue:in({From, Call}
 handle_cast(_, State) -> {noreply, State}.
 
 handle_info({'DOWN', _, process, _, _}, {Free, Queue}) -> start_next(Free + 1, Queue);
-handle_info(timeout, State) -> {noreply, State, hibernate}; % releases the binaries of past calls
+%% Hibernating releases the binaries of past calls. It copies the queue, so it waits until that is empty.
+handle_info(timeout, {_, Queue} = State) -> {noreply, State, case queue:is_empty(Queue) of true -> hibernate; false -> infinity end};
 handle_info(_, State) -> {noreply, State, 0}.
 
 %% A call has a process of its own, because killing its caller would not free the scheduler.
