@@ -720,6 +720,7 @@ def test_the_garbage_collector_ends_no_lock_lease_or_name(weftd, python):
         time.sleep(600)""")
     holder.expect("nodes")
     assert holder.stdout == "4 nodes\n"
+    eventually(lambda: holder.stderr.count("keeps its locks, leases and names") == 3)
     with weft.Cluster() as cluster:
         cluster.sync(**WAIT)
         assert error_of(cluster.lock, "kept", wait=False, **WAIT) == "WEFT_EEXIST"
@@ -738,44 +739,25 @@ def test_a_cluster_that_holds_nothing_is_collected_and_a_name_ends_with_its_node
     eventually(lambda: all(loop.closing for loop in loops))
 
 
-def test_the_threads_and_tasks_of_a_cluster_take_turns_at_a_lock(weftd):
-    order = []
+def test_a_cluster_that_is_collected_just_after_a_revoke_closes(weftd):
+    with weft.Node() as node:
+        cluster = weft.Cluster(node)
+        lease, key = cluster.lease(600, **WAIT), cluster._key
+        with node._loop._lock:  # the background thread cannot finish the revoke yet
+            node._loop.later(lease._closer())
+            del cluster, lease
+        eventually(lambda: key not in node._loop.closers)
 
-    def in_thread(number):
-        with cluster.lock("shared", **WAIT) as lock:
-            order.append(lock.token)
-            assert error_of(cluster.lock, "shared", **WAIT) == "WEFT_EEXIST"
-            assert order[-1] == lock.token
 
-    async def in_task(number):
-        with await cluster.lock_async("shared", **WAIT):
-            order.append(number)
-            await asyncio.sleep(0)
-            assert order[-1] == number
-
+def test_a_cluster_refuses_a_lock_that_it_holds_in_any_thread_or_task(weftd):
     async def run():
-        with await cluster.lock_async("shared", **WAIT):
-            tasks = [asyncio.create_task(in_task(number)) for number in range(4)]
-            await asyncio.sleep(0)
-            tasks.pop(0).cancel()
-            with pytest.raises(weft.Timeout, match="another thread or task"):
-                await asyncio.to_thread(cluster.lock, "shared", timeout=0)
-            assert error_of(cluster.lock, "shared") == "WEFT_EEXIST"
+        with await asyncio.create_task(cluster.lock_async("twice", **WAIT)):
+            assert await asyncio.to_thread(error_of, cluster.lock, "twice", **WAIT) == "WEFT_EEXIST"
             with pytest.raises(weft.Error, match="already"):
-                await cluster.lock_async("shared")
-        await asyncio.gather(*tasks)
+                await cluster.lock_async("twice", **WAIT)
 
-    with weft.Cluster() as cluster, ThreadPoolExecutor(4) as pool:
+    with weft.Cluster() as cluster:
         asyncio.run(run())
-        assert order == [1, 2, 3]
-        order.clear()
-        list(pool.map(in_thread, range(8)))
-        assert order == sorted(set(order)) and len(order) == 8
-        cluster.lock("shared", **WAIT)
-        waiter = pool.submit(error_of, cluster.lock, "shared", **WAIT)
-        eventually(lambda: cluster._waiters)
-        cluster.close()
-        assert waiter.result() == "WEFT_ECLOSED"
 
 
 @pytest.mark.parametrize("kind", ["channel", "topic", "watch"])

@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
 """Configuration, registry and locks, through the weftd of this host."""
-import asyncio
 import contextlib
 import functools
 import threading
@@ -10,9 +9,8 @@ from typing import Any, Generic, Literal, NamedTuple, Self, get_args
 
 from ._base import AGAIN, NEVER, NULL, Error, check, deadline, decode, encode, error, ffi, lib, optional, options
 from ._control import Connection
-from ._loop import Events, Handle, Operation, T, awaitable, blocking, first, pop, stalled, take
+from ._loop import Events, Handle, Operation, T, awaitable, blocking, first, pop, take
 from ._node import Node
-from ._order import Waiters, in_order
 from ._value import Value, from_c, from_encoding, to_c
 
 REVOKE_WAIT_S = 1.0  # how long closing a lease waits for weftd
@@ -93,15 +91,6 @@ class _Child(Handle):
     def _hold(self) -> None:
         """Keeps the connection and its node open until this is closed, even if nothing refers to them."""
         self._cluster._held[self._key] = self._cluster.node
-
-
-class _Contender(NamedTuple):
-    """Who holds or awaits a lock."""
-    thread: threading.Thread
-    task: "asyncio.Task[Any] | None"  # None for a blocking call
-
-    def can_wait_for(self, other: "_Contender") -> bool:
-        return self.thread is not other.thread or bool(self.task and other.task and self.task is not other.task)
 
 
 class Lock(_Child):
@@ -238,8 +227,6 @@ class Cluster(Handle):
         children: set[object] = set()
         held: dict[object, Node | None] = {}  # for each lock, lease and registered name, the node that it keeps open
         self._children, self._held, self._owns_node = children, held, node is None
-        self._contenders: dict[str, _Contender] = {}  # by lock; weftd allows a connection only one
-        self._waiters: Waiters = {}
 
         def close() -> None:
             while children:
@@ -258,8 +245,17 @@ class Cluster(Handle):
 
     def __del__(self) -> None:
         """The garbage collector ends no lock, lease or registration."""
-        if self._key is not None and not self._held:
-            super().__del__()
+        if self._key is None or self._key not in self._loop.closers:
+            return
+        loop, held, close = self._loop, self._held, self._closer()
+
+        def collect() -> None:
+            if not held:
+                close()
+            elif any(held.values()) and not loop.closing:
+                loop._print("a Cluster that nothing refers to keeps its locks, leases and names; close it to end them")
+
+        loop.later(collect)  # after any release that is still deferred
 
     def _connection(self) -> Any:
         self._check_open()
@@ -427,49 +423,21 @@ class Cluster(Handle):
         return self._loop.call(RegistryWatch, self, "registry_watch", lambda user, out: lib.weft_registry_watch(
             self._connection(), optional(scope), _callback("registry"), user, out))
 
-    def _await_contenders(self, name: str, caller: _Contender) -> Operation[None]:
-        """Waits for the other threads and tasks that use this lock through this Cluster."""
-        def cause() -> str:
-            return f"another thread or task of this Cluster holds or awaits {name}"
-
-        def wait() -> Operation[None]:
-            while (other := self._contenders.get(name)) and caller.can_wait_for(other):
-                yield from stalled(None, cause)
-
-        if not (other := self._contenders.get(name)) or caller.can_wait_for(other):
-            event_loop = caller.task and caller.task.get_loop()
-            yield from in_order(self._loop, self._waiters, (name, event_loop), wait(), cause)
-
-    def _lock(self, name: str, permits: int, wait: bool, task: "asyncio.Task[Any] | None") -> Operation[Lock]:
-        caller, contenders = _Contender(threading.current_thread(), task), self._contenders
-
+    def _lock(self, name: str, *, permits: int = 1, wait: bool = True, timeout: float | None = None) -> Operation[Lock]:
+        """Acquires a cluster-wide lock, or one permit of a semaphore. After an error the request is withdrawn."""
         def start(user: Any, out: Any) -> int:
             opts = options("lock", permits=permits, no_wait=not wait, user=user)
             return int(lib.weft_lock_acquire_async(self._connection(), encode(name), opts, NEVER, _callback("lock"),
                                                    out))
 
-        if wait:
-            yield from self._await_contenders(name, caller)
-        lock = Lock(self, "lock", start, lambda: contenders.get(name) is caller and contenders.pop(name))
+        lock = Lock(self, "lock", start)
         try:
-            contenders[name] = caller
             lock.token = (yield from lock._next())[1]
         except BaseException:
             self._loop.later(lock._closer())
             raise
         lock._hold()
         return lock
-
-    def lock(self, name: str, *, permits: int = 1, wait: bool = True, timeout: float | None = None) -> Lock:
-        """Acquires a cluster-wide lock, or one permit of a semaphore. After an error the request is withdrawn.
-
-        A Cluster holds a name once, so its threads and tasks take turns. The holder itself gets WEFT_EEXIST.
-        """
-        return self._loop.run(self._lock(name, permits, wait, None), timeout)
-
-    async def lock_async(self, name: str, *, permits: int = 1, wait: bool = True, timeout: float | None = None) -> Lock:
-        """The asyncio form of lock()."""
-        return await self._loop.run_async(self._lock(name, permits, wait, asyncio.current_task()), timeout)
 
     sync, sync_async = blocking(_sync), awaitable(_sync)
     set, set_async = blocking(_set), awaitable(_set)
@@ -480,3 +448,4 @@ class Cluster(Handle):
     register, register_async = blocking(_register), awaitable(_register)
     unregister, unregister_async = blocking(_unregister), awaitable(_unregister)
     lookup, lookup_async = blocking(_lookup), awaitable(_lookup)
+    lock, lock_async = blocking(_lock), awaitable(_lock)
