@@ -787,9 +787,23 @@ def test_a_task_that_always_finds_a_message_can_be_canceled_and_loses_none(weftd
         for number in range(8):
             send(bytes([number]))
         asyncio.run(run())
-        assert len(got) == 1
-        assert [source.receive(**WAIT) for _ in range(7)]
+        assert len(got) <= 2
+        assert [source.receive(**WAIT) for _ in range(8 - len(got))]
         assert error_of(source.receive, timeout=0) == "WEFT_ETIMEDOUT"
+
+
+def test_a_task_that_polls_finds_a_message_that_has_arrived(pair):
+    _, client, _, server = pair
+
+    async def run():
+        for number in range(3):
+            client.send("b", bytes([number]), **WAIT)
+            eventually(lambda: (server._loop.call(server._loop.turn, 0), server._queue)[1])
+            await asyncio.sleep(0.002)
+            async with asyncio.timeout(0):
+                assert (await server.receive_async()).data == bytes([number])
+
+    asyncio.run(run())
 
 
 @pytest.mark.full

@@ -445,10 +445,15 @@ class Handle(Resource):
     _loop: Loop
     _key: object = None
     _slice_end = 0.0
+    _next_turn: list[bool] | None = None  # emptied when the event loop runs
 
     async def _run_other_tasks(self) -> None:
         """For a receive that comes after _slice_end. It takes its message afterwards, so a cancellation loses none."""
-        await asyncio.sleep(0)
+        if self._next_turn:  # otherwise it need not yield, and a poll under asyncio.timeout(0) finds its message
+            self._next_turn = None
+            await asyncio.sleep(0)
+        self._next_turn = turn = [True]
+        asyncio.get_running_loop().call_soon(turn.clear)
         self._slice_end = time.monotonic() + TASK_SLICE_S
 
     def _own(self, close: Callable[[], object]) -> None:
