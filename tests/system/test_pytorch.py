@@ -149,7 +149,8 @@ def test_destroying_a_group_during_an_exception_aborts_a_collective_that_no_rank
 
 
 def test_a_healthy_rank_waits_for_a_late_one_in_a_handler_and_at_sys_exit(hosts, env):
-    ranks = start_ranks(hosts, env, "destroy_within_older_exception", "healthy_exit_with_pending_collective")
+    ranks = start_ranks(hosts, env, "unchanged_system_exit", "destroy_within_older_exception",
+                        "healthy_exit_with_pending_collective")
     assert passed(ranks) == [(0, 1), (0, 0)]
 
 
@@ -214,7 +215,8 @@ def test_a_model_trains_as_on_gloo_under_torchrun_on_two_hosts(hosts, env):
 @pytest.mark.parametrize("scenario, status", [("death", -9), ("exception", 1),
                                               ("exception_with_pending_collective", 1), ("exception_before_destroy", 1),
                                               ("exception_before_destroy_at_exit", 1),
-                                              ("exit_with_pending_collective", 4), ("exit_before_destroy", 4)])
+                                              ("exit_with_pending_collective", 4), ("exit_before_destroy", 4),
+                                              ("exit_with_empty_message", 1)])
 def test_a_rank_that_fails_raises_an_error_on_the_other(hosts, env, scenario, status):
     assert passed(start_ranks(hosts, env, scenario)) == [(0, 1), (status, 0)]
 

@@ -2,9 +2,11 @@
 """A rank for test_pytorch.py: `torch_rank.py SCENARIO...`. It never imports weft, and prints "passed" at its end."""
 import atexit
 import contextlib
+import dataclasses
 import itertools
 import logging
 import os
+import pickle
 import signal
 import sys
 import time
@@ -487,6 +489,28 @@ def exit_with_pending_collective():
         exception_with_pending_collective()
     except KeyError:
         sys.exit(4)
+
+
+def exit_with_empty_message():
+    try:
+        exception_with_pending_collective()
+    except KeyError:
+        sys.exit("")
+
+
+def unchanged_system_exit():
+    """The backend watches SystemExit.code, which the program must not notice."""
+    @dataclasses.dataclass
+    class Fatal(SystemExit):
+        code: int
+        reason: str
+
+    error = pickle.loads(pickle.dumps(SystemExit(torch.zeros(2))))
+    assert Fatal(3, "a reason").code == 3 and len(error.code) == 2
+    error.code = 5
+    assert error.code == 5 and vars(error) == {}
+    del error.code
+    assert error.code is None
 
 
 def exit_before_destroy():

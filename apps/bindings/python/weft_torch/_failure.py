@@ -7,34 +7,48 @@ import threading
 from types import FrameType
 from typing import Any
 
-from ._hooks import uncompiled
+from ._hooks import uncompiled_methods
 
+_CODE = vars(SystemExit)["code"]
 _final_exit: SystemExit | None = None
+
+
+def _has_failing_status(error: SystemExit) -> bool:
+    """As in the interpreter, any code but None and the integer 0 is a failure."""
+    code = _CODE.__get__(error)
+    return code != 0 if isinstance(code, int) else code is not None
 
 
 def is_failure(error: BaseException) -> bool:
     if isinstance(error, SystemExit):
-        return bool(error.code)
+        return _has_failing_status(error)
     return not isinstance(error, (StopIteration, StopAsyncIteration, GeneratorExit))
+
+
+@uncompiled_methods
+class _CodeWatcher:
+    """Stands in for SystemExit.code. A class still shows the original, because dataclasses and others examine it."""
+
+    # Not in globals, which are cleared while the interpreter shuts down and objects may still read their code.
+    _get_code, _get_frame = _CODE.__get__, sys._getframe
+    __set__, __delete__ = _CODE.__set__, _CODE.__delete__
+
+    def __get__(self, error: SystemExit | None, owner: type | None = None) -> Any:
+        global _final_exit
+        if error is not None and not self._get_frame().f_back and _has_failing_status(error):
+            _final_exit = SystemExit(1)  # the original would keep the program's frames alive
+        return self._get_code(error, owner)
 
 
 @functools.cache
 def watch_exit_status() -> None:
     """Wraps SystemExit.code, which the interpreter reads, with no Python caller, just before the exit handlers.
 
-    Python has no hook for this. A wrapper of sys.exit would miss `raise SystemExit`, and on_exit(3) runs after the
-    threads of the collectives have stopped. A bounded wait at every exit would fail healthy ranks whose peers are late.
+    Python has no hook for this. A wrapper of sys.exit would miss `raise SystemExit` and `sys.exit(main())`,
+    sys.monitoring would slow down every exception, and on_exit(3) runs after the threads of the collectives have
+    stopped. A bounded wait at every exit would fail healthy ranks whose peers are late, which Gloo waits for.
     """
-    slot = vars(SystemExit)["code"]
-
-    def read(error: SystemExit) -> Any:
-        global _final_exit
-        code = slot.__get__(error)
-        if code and not sys._getframe().f_back:
-            _final_exit = SystemExit(code)  # the original would keep the program's frames alive
-        return code
-
-    gc.get_referents(vars(SystemExit))[0]["code"] = property(uncompiled(read), slot.__set__, slot.__delete__)
+    gc.get_referents(vars(SystemExit))[0]["code"] = _CodeWatcher()
     (getattr(sys, "_clear_internal_caches", None) or sys._clear_type_cache)()
 
 
@@ -59,7 +73,7 @@ def has_failed(bootstrap: FrameType) -> bool:
     error = sys.exception()
     if error is None or not error.__traceback__ or error.__traceback__.tb_frame is not bootstrap:
         return False  # a forked child inherits the exception that its parent was handling
-    return bool(error.code) if isinstance(error, SystemExit) else True
+    return _has_failing_status(error) if isinstance(error, SystemExit) else True
 
 
 def has_uncaught_exception() -> bool:
