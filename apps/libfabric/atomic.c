@@ -140,6 +140,9 @@ static ssize_t submit(struct fid_ep *fid, const struct fi_msg_atomic *msg, struc
 
 	wfi_enter(ep->domain);
 	rc = post(ep, msg, &call, flags);
+	/* osc/rdma does not wait for the release of a lock. Its next request would travel with that, and leave writers no gap. */
+	if (rc == 0 && ep->is_ompi_btl && !call.family)
+		wfi_progress(ep->domain);
 	wfi_leave(ep->domain);
 	return rc;
 }

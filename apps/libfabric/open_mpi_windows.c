@@ -20,26 +20,17 @@
 #define PLUGIN "/mca_osc_rdma" /* within libmpi, a redirection would affect other components too */
 #define OMPI_ERROR (-1)
 
-/* The layouts of ompi_osc_base_component_t and opal_class_t in Open MPI 4.1 and 5.0. */
+/* The layout of ompi_osc_base_component_t in Open MPI 4.1 and 5.0. */
 struct osc_component {
-	char names[148];
-	int major, minor;
+	struct wfi_mca_component base;
 	char rest[108];
 	void *init, *query;
 	int (*select)(void *window, void **base, size_t size, int unit, void *comm, void *info, int flavor, int *model);
 };
 
-struct opal_class {
-	void *name, *parent;
-	void (*construct)(void *object);
-	void *destruct;
-	int initialized, depth;
-	void *constructors, *destructors;
-	size_t size_bytes;
-};
-
 static struct osc_component original;
-static struct opal_class *peer_class;
+static struct wfi_opal_class *peer_class;
+static void *osc_library;
 static _Thread_local int displacement_unit; /* of the window that this thread is creating */
 
 /* Looked up at run time, because the provider links to no MPI. Open MPI's handles are pointers. */
@@ -92,9 +83,19 @@ static int create_segment(void *out, const char *path, size_t size_bytes)
 	return mpi.create_segment(out, unique, size_bytes);
 }
 
+static void fix_flush(void)
+{
+	if (!wfi_ompi_fix_flush(osc_library))
+		WFI_WARN(
+			"cannot apply a workaround to this Open MPI's btl/ofi: access windows from one thread at a time");
+}
+
 static int create_window(void *window, void **base, size_t size, int unit, void *comm, void *info, int flavor,
 			 int *model)
 {
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	pthread_once(&once, fix_flush);
 	displacement_unit = unit;
 	return original.select(window, base, size, unit, comm, info, flavor, model);
 }
@@ -111,8 +112,9 @@ bool wfi_ompi_fix_displacement_unit(void *library)
 
 	peer_class = dlsym(library, "ompi_osc_rdma_peer_extended_t_class");
 	if (!osc || !peer_class || peer_class->construct ||
-	    !((osc->major == 4 && osc->minor == 1) || (osc->major == 5 && osc->minor == 0)))
+	    !((osc->base.major == 4 && osc->base.minor == 1) || (osc->base.major == 5 && osc->base.minor == 0)))
 		return false;
+	osc_library = library;
 	original = *osc;
 	osc->select = create_window;
 	peer_class->construct = construct_peer;
@@ -134,7 +136,7 @@ bool wfi_ompi_fix_segment_names(void *library)
 	const struct osc_component *osc = dlsym(library, "mca_osc_rdma_component");
 
 	mpi.create_segment = dlsym(library, CREATE_SEGMENT);
-	return osc && (osc->major > 4 ||
+	return osc && (osc->base.major > 4 ||
 		       (mpi.create_segment && wfi_redirect(library, PLUGIN, CREATE_SEGMENT, create_segment)));
 }
 
