@@ -196,6 +196,20 @@ def test_windows_that_need_workarounds(stack, network, count):
     assert done.stdout.count("done") == RANKS and "workaround" not in done.stderr
 
 
+@pytest.mark.parametrize("count", [1, 2])
+def test_programs_that_rely_on_how_open_mpi_behaves_over_tcp(components, network, count):
+    done = components.run_over_weft([network.host() for _ in range(count)], [], "mpi_patterns", "start-before-post",
+                                    "short-broadcast", "small-stack")
+    assert done.stdout.count("done") == RANKS
+
+
+@FULL
+@pytest.mark.parametrize("pattern", ["polled-lock", "concurrent-flushes"])
+def test_windows_under_contention(stack, network, pattern):
+    done = stack.run_over_weft([network.host(), network.host()], [], "mpi_patterns", pattern, ranks=2)
+    assert done.stdout.count("done") == 2 and "workaround" not in done.stderr
+
+
 @pytest.mark.parametrize("count", [1, 2, pytest.param(3, marks=FULL)])
 def test_sizes_around_each_limit(stack, network, count):
     """The program checks itself, because the MPI's own transport is wrong at some sizes."""

@@ -76,9 +76,10 @@ static void send_to(struct wompi_collective *call, int rank)
 	call->error = wompi_send(call->communicator, rank, call->mine, call->len_bytes) ?: call->error;
 }
 
+/* Open MPI lets the root of a broadcast send less than the others expect, and leaves the rest of their buffers alone. */
 static void receive_from(struct wompi_collective *call, int rank, struct wompi_part *part)
 {
-	call->error = wompi_receive(call->communicator, rank, part, call->len_bytes) ?: call->error;
+	call->error = wompi_receive(call->communicator, rank, part, &call->len_bytes) ?: call->error;
 }
 
 /* Both ranks of a pair put the operands in the same order, so that even NaNs and signed zeros come out the same. */

@@ -101,9 +101,14 @@ int wompi_send(const struct wompi_communicator *communicator, int rank, const vo
 	return mca_pml.pml_send(from, len_bytes, MPI_BYTE, rank, TAG, MCA_PML_BASE_SEND_STANDARD, communicator->comm);
 }
 
-int wompi_receive(const struct wompi_communicator *communicator, int rank, void *to, size_t len_bytes)
+int wompi_receive(const struct wompi_communicator *communicator, int rank, void *to, size_t *len_bytes)
 {
-	return mca_pml.pml_recv(to, len_bytes, MPI_BYTE, rank, TAG, communicator->comm, MPI_STATUS_IGNORE);
+	ompi_status_public_t status;
+	int error = mca_pml.pml_recv(to, *len_bytes, MPI_BYTE, rank, TAG, communicator->comm, &status);
+
+	if (!error)
+		*len_bytes = status._ucount;
+	return error;
 }
 
 /* The send goes first, so that posting the receive does not delay it. */
@@ -116,6 +121,6 @@ int wompi_exchange(const struct wompi_communicator *communicator, int destinatio
 
 	if (error)
 		return error;
-	error = wompi_receive(communicator, source, to, to_bytes);
+	error = wompi_receive(communicator, source, to, &to_bytes);
 	return ompi_request_wait(&request, MPI_STATUS_IGNORE) ?: error;
 }

@@ -34,7 +34,8 @@ int wompi_communicator_open(struct wompi_communicator *communicator, ompi_commun
 			    struct wompi_limits limits);
 void wompi_communicator_close(struct wompi_communicator *communicator);
 int wompi_send(const struct wompi_communicator *communicator, int rank, const void *from, size_t len_bytes);
-int wompi_receive(const struct wompi_communicator *communicator, int rank, void *to, size_t len_bytes);
+/* Lowers *len_bytes to the length of the message. */
+int wompi_receive(const struct wompi_communicator *communicator, int rank, void *to, size_t *len_bytes);
 /* Sends and receives at the same time. */
 int wompi_exchange(const struct wompi_communicator *communicator, int destination, const void *from, size_t from_bytes,
 		   int source, void *to, size_t to_bytes);

@@ -34,6 +34,9 @@ enum wompi_lock {
 	WOMPI_LOCK_UNCHECKED, /* MPI_MODE_NOCHECK: the target does not know */
 };
 
+/* A target's part in the epoch of MPI_Win_start. */
+enum wompi_start { WOMPI_START_NONE, WOMPI_START_AWAITS_POST, WOMPI_START_MATCHED };
+
 struct wompi_attached {
 	uintptr_t begin, end;
 };
@@ -51,8 +54,8 @@ struct wompi_window_rank {
 	struct weft_list fetches;
 	size_t fetch_bytes;
 	enum wompi_lock lock;
-	bool is_exclusive;  /* that lock, with shared state */
-	bool is_started;    /* by MPI_Win_start */
+	bool is_exclusive; /* that lock, with shared state */
+	enum wompi_start start;
 	unsigned int posts; /* its calls of MPI_Win_post that no start has matched */
 
 	/* As an origin. */

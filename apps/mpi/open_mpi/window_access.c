@@ -41,7 +41,32 @@ struct wompi_access {
 	size_t len_bytes, sent_bytes, pending_bytes;
 	struct wompi_window_header header;
 	struct wompi_run runs[WOMPI_RUNS_MAX + WOMPI_ACCESS_BYTES / sizeof(struct wompi_run)]; /* and then the data */
+	char staged[WOMPI_ACCESS_BYTES]; /* what it fetches within a host, unless that is a plain copy */
 };
+
+/* An access is too large for the stack of a user-level thread. Calls that overlap with the one that has this allocate theirs. */
+static struct wompi_access reserved;
+static atomic_flag is_reserved_taken = ATOMIC_FLAG_INIT;
+
+static struct wompi_access *take_access(void)
+{
+	/* Pairs with release_access. */
+	bool is_taken = atomic_flag_test_and_set_explicit(&is_reserved_taken, memory_order_acquire);
+	struct wompi_access *access = is_taken ? malloc(sizeof *access) : &reserved;
+
+	if (!access)
+		wompi_abort("no memory for an access to a window");
+	memset(access, 0, offsetof(struct wompi_access, runs)); /* the rest is too large to clear */
+	return access;
+}
+
+static void release_access(struct wompi_access *access)
+{
+	if (access == &reserved)
+		atomic_flag_clear_explicit(&is_reserved_taken, memory_order_release); /* pairs with take_access */
+	else
+		free(access);
+}
 
 static size_t data_bytes_of(const struct wompi_access *access)
 {
@@ -58,7 +83,7 @@ static void execute_pending(struct wompi_access *access)
 {
 	struct wompi_window *window = access->window;
 	bool is_plain = is_plain_copy(access), locks = !is_plain || window->flavor == MPI_WIN_FLAVOR_DYNAMIC;
-	char staged[WOMPI_ACCESS_BYTES], *data = (char *)access->runs, *fetched = NULL;
+	char *data = (char *)access->runs, *fetched = NULL;
 	struct wompi_window_message message;
 
 	message.header = access->header;
@@ -72,7 +97,7 @@ static void execute_pending(struct wompi_access *access)
 		wompi_buffer_read(access->source, data, message.data_bytes);
 	message.data = (const unsigned char *)data;
 	if (access->destination)
-		fetched = is_plain ? access->destination->bytes + access->sent_bytes : staged;
+		fetched = is_plain ? access->destination->bytes + access->sent_bytes : access->staged;
 	wompi_enter();
 	if (locks)
 		wompi_local_begin(window, access->rank);
@@ -81,8 +106,8 @@ static void execute_pending(struct wompi_access *access)
 	if (locks)
 		wompi_local_end(window, access->rank, false);
 	wompi_leave();
-	if (fetched == staged)
-		wompi_buffer_write(access->destination, staged, access->pending_bytes);
+	if (fetched == access->staged)
+		wompi_buffer_write(access->destination, fetched, access->pending_bytes);
 }
 
 static bool has_room(const struct wompi_window *window, const struct wompi_window_rank *target)
@@ -265,48 +290,55 @@ static int describe(struct wompi_access *access, const struct wompi_call *call)
 	return access->len_bytes % access->element_bytes ? MPI_ERR_TYPE : MPI_SUCCESS;
 }
 
-static int issue(ompi_win_t *win, const struct wompi_call *call)
+static int issue_with(struct wompi_access *access, ompi_win_t *win, const struct wompi_call *call)
 {
 	struct wompi_window *window = wompi_window_of(win);
 	ptrdiff_t offset_bytes = call->displacement * window->ranks[call->rank].info.unit_bytes;
 	struct wompi_buffer source, destination;
-	struct wompi_access access; /* too large to clear */
 	int error;
 
-	memset(&access, 0, offsetof(struct wompi_access, runs));
-	access.window = window;
-	access.rank = call->rank;
-	access.len_bytes = MIN(bytes_of(&call->target), MIN(bytes_of(&call->source), bytes_of(&call->destination)));
+	access->window = window;
+	access->rank = call->rank;
+	access->len_bytes = MIN(bytes_of(&call->target), MIN(bytes_of(&call->source), bytes_of(&call->destination)));
 	if (call->request)
 		*call->request = &ompi_request_empty;
-	if (!access.len_bytes)
+	if (!access->len_bytes)
 		return MPI_SUCCESS;
-	if (access.len_bytes == bytes_of(&call->target) && !is_in_range(window, call, offset_bytes))
+	if (access->len_bytes == bytes_of(&call->target) && !is_in_range(window, call, offset_bytes))
 		return MPI_ERR_RMA_RANGE;
-	error = describe(&access, call) ?: wompi_window_prepare(window, call->rank);
+	error = describe(access, call) ?: wompi_window_prepare(window, call->rank);
 	if (error)
 		return error;
 	if (call->source.type) {
 		wompi_buffer_open(&source, call->source.data, call->source.count, call->source.type, true);
-		access.source = &source;
+		access->source = &source;
 	}
 	/* The progress thread, which may receive a reply, cannot write to a device. */
 	if (call->destination.type && (window->shared || wompi_is_on_device(call->destination.data))) {
 		wompi_buffer_open(&destination, call->destination.data, call->destination.count, call->destination.type,
 				  false);
-		access.destination = &destination;
+		access->destination = &destination;
 	} else if (call->destination.type) {
-		open_destination(&access, call, win);
+		open_destination(access, call, win);
 	}
-	access.most_bytes = window->shared && is_plain_copy(&access)
-				    ? LOCAL_BYTES_MAX
-				    : WOMPI_ACCESS_BYTES - WOMPI_ACCESS_BYTES % access.element_bytes;
-	add_blocks(&access, (uint64_t)offset_bytes, &call->target);
+	access->most_bytes = window->shared && is_plain_copy(access)
+				     ? LOCAL_BYTES_MAX
+				     : WOMPI_ACCESS_BYTES - WOMPI_ACCESS_BYTES % access->element_bytes;
+	add_blocks(access, (uint64_t)offset_bytes, &call->target);
 	if (call->source.type)
 		wompi_buffer_close(&source);
-	if (access.destination)
+	if (access->destination)
 		wompi_buffer_close(&destination);
 	return MPI_SUCCESS;
+}
+
+static int issue(ompi_win_t *win, const struct wompi_call *call)
+{
+	struct wompi_access *access = take_access();
+	int error = issue_with(access, win, call);
+
+	release_access(access);
+	return error;
 }
 
 static int request_put(const void *data, int count, ompi_datatype_t *type, int rank, ptrdiff_t at, int target_count,

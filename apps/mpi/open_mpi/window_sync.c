@@ -37,6 +37,18 @@ static const struct wompi_window_rank *polled(struct wompi_window *window, int r
 	return &window->ranks[rank];
 }
 
+/* Whether the rank has yet to call MPI_Win_post for this rank's MPI_Win_start. */
+static bool awaits_post(struct wompi_window *window, int rank)
+{
+	struct wompi_window_rank *target = &window->ranks[rank];
+
+	if (target->start == WOMPI_START_AWAITS_POST && polled(window, rank)->posts) {
+		target->posts--;
+		target->start = WOMPI_START_MATCHED;
+	}
+	return target->start == WOMPI_START_AWAITS_POST;
+}
+
 /* Enters, with the rank's peer known. */
 static struct wompi_window_rank *enter_for(struct wompi_window *window, int rank)
 {
@@ -62,17 +74,17 @@ static bool is_all_locked(const struct wompi_window *window)
 int wompi_window_prepare(struct wompi_window *window, int rank)
 {
 	struct wompi_window_rank *target = enter_for(window, rank);
-	bool is_allowed = target->lock || target->is_started || window->epoch == WOMPI_FENCED || is_all_locked(window),
+	bool is_allowed = target->lock || target->start || window->epoch == WOMPI_FENCED || is_all_locked(window),
 	     waits;
 
 	if (window->epoch == WOMPI_ALL_LOCKED && !target->lock) {
 		target->lock = WOMPI_LOCK_REQUESTED;
 		notify(window, rank, WOMPI_LOCK_SHARED);
 	}
-	waits = target->lock == WOMPI_LOCK_REQUESTED;
+	waits = target->lock == WOMPI_LOCK_REQUESTED || awaits_post(window, rank);
 	wompi_leave();
 	if (waits)
-		WOMPI_AWAIT(polled(window, rank)->lock != WOMPI_LOCK_REQUESTED);
+		WOMPI_AWAIT(polled(window, rank)->lock != WOMPI_LOCK_REQUESTED && !awaits_post(window, rank));
 	return is_allowed ? MPI_SUCCESS : MPI_ERR_RMA_SYNC;
 }
 
@@ -191,6 +203,7 @@ static int post(ompi_group_t *group, int hints, ompi_win_t *win)
 	return MPI_SUCCESS;
 }
 
+/* It does not wait for the targets, which may start their own epochs before they post. */
 static int start(ompi_group_t *group, int hints, ompi_win_t *win)
 {
 	struct wompi_window *window = wompi_window_of(win);
@@ -204,15 +217,10 @@ static int start(ompi_group_t *group, int hints, ompi_win_t *win)
 	free(window->started);
 	window->started = ranks;
 	window->started_count = ompi_group_size(group);
-	for (int i = 0; i < window->started_count; i++) {
-		struct wompi_window_rank *target = &window->ranks[ranks[i]];
-
-		WOMPI_AWAIT(polled(window, ranks[i])->posts);
-		wompi_enter();
-		target->posts--;
-		target->is_started = true;
-		wompi_leave();
-	}
+	wompi_enter();
+	for (int i = 0; i < window->started_count; i++)
+		window->ranks[ranks[i]].start = WOMPI_START_AWAITS_POST;
+	wompi_leave();
 	return MPI_SUCCESS;
 }
 
@@ -222,9 +230,11 @@ static int complete(ompi_win_t *win)
 
 	if (window->epoch != WOMPI_STARTED)
 		return MPI_ERR_RMA_SYNC;
+	for (int i = 0; i < window->started_count; i++)
+		WOMPI_AWAIT(!awaits_post(window, window->started[i]));
 	wompi_enter();
 	for (int i = 0; i < window->started_count; i++) {
-		window->ranks[window->started[i]].is_started = false;
+		window->ranks[window->started[i]].start = WOMPI_START_NONE;
 		notify(window, window->started[i], WOMPI_COMPLETE);
 	}
 	window->epoch = WOMPI_NO_EPOCH;
