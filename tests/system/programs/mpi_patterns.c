@@ -2,6 +2,8 @@
 /*
  * Ways of using MPI that depend on how a transport waits, counts or uses the stack. The arguments name those to run.
  */
+#define _GNU_SOURCE 1
+#include <dlfcn.h>
 #include <mpi.h>
 #include <pthread.h>
 #include <sched.h>
@@ -17,11 +19,26 @@
 
 static int rank, size, left, right, memory[WORDS];
 static MPI_Win window;
+static _Thread_local int pauses_after_unlock;
 
 /* Open MPI calls this while it waits. On a busy machine, a real yield would lose a time slice in each round trip. */
 int sched_yield(void)
 {
 	return usleep(20);
+}
+
+/* Imitates a thread that is preempted when a transport has just taken its operation. */
+int pthread_mutex_unlock(pthread_mutex_t *mutex)
+{
+	static int (*_Atomic unlock)(pthread_mutex_t *);
+	int rc;
+
+	if (!unlock)
+		unlock = dlsym(RTLD_NEXT, "pthread_mutex_unlock");
+	rc = unlock(mutex);
+	if (pauses_after_unlock)
+		usleep(500);
+	return rc;
 }
 
 static void check(int holds, const char *function, const char *condition)
@@ -113,9 +130,11 @@ static void *get_and_flush(void *buffer)
 {
 	int *words = buffer;
 
-	for (int step = 0; step < 200; step++) {
+	for (int step = 0; step < 120; step++) {
 		words[WORDS - 1] = -1;
-		MPI_Get(words, WORDS, MPI_INT, step % size, 0, WORDS, MPI_INT, window);
+		pauses_after_unlock = step % 3 == 0;
+		MPI_Get(words, WORDS, MPI_INT, right, 0, WORDS, MPI_INT, window);
+		pauses_after_unlock = 0;
 		MPI_Win_flush_all(window);
 		CHECK(words[WORDS - 1] == 0);
 	}

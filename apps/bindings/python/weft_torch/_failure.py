@@ -30,7 +30,7 @@ class _CodeWatcher:
     """Stands in for SystemExit.code. A class still shows the original, because dataclasses and others examine it."""
 
     # Not in globals, which are cleared while the interpreter shuts down and objects may still read their code.
-    _get_code, _get_frame = _CODE.__get__, sys._getframe
+    _get_code, _get_frame = _CODE.__get__, staticmethod(sys._getframe)
     __set__, __delete__ = _CODE.__set__, _CODE.__delete__
 
     def __get__(self, error: SystemExit | None, owner: type | None = None) -> Any:
@@ -44,6 +44,7 @@ class _CodeWatcher:
 def watch_exit_status() -> None:
     """Wraps SystemExit.code, which the interpreter reads, with no Python caller, just before the exit handlers.
 
+    Python 3.11 reads it only if the exception was raised by a statement, or has passed a `try` or `with` block.
     Python has no hook for this. A wrapper of sys.exit would miss `raise SystemExit` and `sys.exit(main())`,
     sys.monitoring would slow down every exception, and on_exit(3) runs after the threads of the collectives have
     stopped. A bounded wait at every exit would fail healthy ranks whose peers are late, which Gloo waits for.
