@@ -30,7 +30,7 @@ static bool clear_flush(void **module, const void *component)
 	Dl_info library, found;
 	void **flush = NULL;
 
-	if (!dladdr(component, &library))
+	if (module[0] != component || !dladdr(component, &library)) /* a module begins with its component */
 		return false;
 	for (size_t i = FLUSH_FIRST_WORD; i <= FLUSH_LAST_WORD; i++) {
 		if (!dladdr(module[i], &found) || found.dli_fbase != library.dli_fbase)
