@@ -154,6 +154,30 @@ def test_a_healthy_rank_waits_for_a_late_one_in_a_handler_and_at_sys_exit(hosts,
     assert passed(ranks) == [(0, 1), (0, 0)]
 
 
+EXIT_STATUS = """
+import atexit, sys, types
+sys.modules["weft_torch"] = package = types.ModuleType("weft_torch")
+package.__path__ = [sys.argv[1]]
+sys.modules["weft_torch._hooks"] = types.SimpleNamespace(uncompiled=lambda x: x, uncompiled_methods=lambda x: x)
+from weft_torch._failure import failing_exit, watch_exit_status
+atexit.register(lambda: print(failing_exit() is not None))
+def main(status=None):
+    watch_exit_status()
+    return status
+"""
+
+
+@pytest.mark.parametrize("python", [sys.executable, BIN / "python"], ids=["system", "conda"])
+@pytest.mark.parametrize("ending, status", [("main(); sys.exit(3)", 3), ("main(); sys.exit('')", 1),
+                                            ("raise SystemExit(main(3))", 3), ("main(); sys.exit()", 0),
+                                            ("main()\ntry: sys.exit(3)\nexcept SystemExit as error: error.code", 0)])
+def test_exit_handlers_learn_whether_the_process_fails(python, ending, status):
+    """It runs without PyTorch, which the system's Python lacks."""
+    done = subprocess.run([python, "-c", EXIT_STATUS + ending, SOURCE / "apps/bindings/python/weft_torch"],
+                          capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stdout) == (status, f"{status != 0}\n"), done.stderr
+
+
 UNSAFE_CACHE = """
 import os, pathlib, weft_torch._extension as extension
 def error():

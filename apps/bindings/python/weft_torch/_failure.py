@@ -4,24 +4,24 @@ import functools
 import gc
 import sys
 import threading
+from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
-from ._hooks import uncompiled_methods
+from ._hooks import uncompiled, uncompiled_methods
 
 _CODE = vars(SystemExit)["code"]
 _final_exit: SystemExit | None = None
 
 
-def _has_failing_status(error: SystemExit) -> bool:
+def _is_failing_status(code: object) -> bool:
     """As in the interpreter, any code but None and the integer 0 is a failure."""
-    code = _CODE.__get__(error)
     return code != 0 if isinstance(code, int) else code is not None
 
 
 def is_failure(error: BaseException) -> bool:
     if isinstance(error, SystemExit):
-        return _has_failing_status(error)
+        return _is_failing_status(error.code)
     return not isinstance(error, (StopIteration, StopAsyncIteration, GeneratorExit))
 
 
@@ -35,22 +35,34 @@ class _CodeWatcher:
 
     def __get__(self, error: SystemExit | None, owner: type | None = None) -> Any:
         global _final_exit
-        if error is not None and not self._get_frame().f_back and _has_failing_status(error):
+        code = self._get_code(error, owner)
+        if error is not None and not self._get_frame().f_back and _is_failing_status(code):
             _final_exit = SystemExit(1)  # the original would keep the program's frames alive
-        return self._get_code(error, owner)
+        return code
+
+
+def _with_exception_object(original: Callable[..., Any]) -> Any:
+    """Python 3.11's sys.exit creates a SystemExit object, whose code can be watched, only if something catches it."""
+    def wrapper(*status: object) -> Any:
+        try:
+            return original(*status)
+        except SystemExit:
+            raise
+    return functools.wraps(original)(uncompiled(wrapper))
 
 
 @functools.cache
 def watch_exit_status() -> None:
     """Wraps SystemExit.code, which the interpreter reads, with no Python caller, just before the exit handlers.
 
-    Python 3.11 reads it only if the exception was raised by a statement, or has passed a `try` or `with` block.
-    Python has no hook for this. A wrapper of sys.exit would miss `raise SystemExit` and `sys.exit(main())`,
+    Python has no hook for this. A wrapper of sys.exit alone would miss `raise SystemExit` and `sys.exit(main())`,
     sys.monitoring would slow down every exception, and on_exit(3) runs after the threads of the collectives have
     stopped. A bounded wait at every exit would fail healthy ranks whose peers are late, which Gloo waits for.
     """
     gc.get_referents(vars(SystemExit))[0]["code"] = _CodeWatcher()
     (getattr(sys, "_clear_internal_caches", None) or sys._clear_type_cache)()
+    if sys.version_info < (3, 12):
+        sys.exit = _with_exception_object(sys.exit)
 
 
 def failing_exit() -> SystemExit | None:
@@ -74,7 +86,7 @@ def has_failed(bootstrap: FrameType) -> bool:
     error = sys.exception()
     if error is None or not error.__traceback__ or error.__traceback__.tb_frame is not bootstrap:
         return False  # a forked child inherits the exception that its parent was handling
-    return _has_failing_status(error) if isinstance(error, SystemExit) else True
+    return _is_failing_status(error.code) if isinstance(error, SystemExit) else True
 
 
 def has_uncaught_exception() -> bool:
