@@ -149,8 +149,33 @@ def test_destroying_a_group_during_an_exception_aborts_a_collective_that_no_rank
 
 
 def test_a_healthy_rank_waits_for_a_late_one_in_a_handler_and_at_sys_exit(hosts, env):
-    ranks = start_ranks(hosts, env, "destroy_within_older_exception", "healthy_exit_with_pending_collective")
+    ranks = start_ranks(hosts, env, "unchanged_system_exit", "destroy_within_older_exception",
+                        "healthy_exit_with_pending_collective")
     assert passed(ranks) == [(0, 1), (0, 0)]
+
+
+EXIT_STATUS = """
+import atexit, sys, types
+sys.modules["weft_torch"] = package = types.ModuleType("weft_torch")
+package.__path__ = [sys.argv[1]]
+sys.modules["weft_torch._hooks"] = types.SimpleNamespace(uncompiled=lambda x: x, uncompiled_methods=lambda x: x)
+from weft_torch._failure import failing_exit, watch_exit_status
+atexit.register(lambda: print(failing_exit() is not None))
+def main(status=None):
+    watch_exit_status()
+    return status
+"""
+
+
+@pytest.mark.parametrize("python", [sys.executable, BIN / "python"], ids=["system", "conda"])
+@pytest.mark.parametrize("ending, status", [("main(); sys.exit(3)", 3), ("main(); sys.exit('')", 1),
+                                            ("raise SystemExit(main(3))", 3), ("main(); sys.exit()", 0),
+                                            ("main()\ntry: sys.exit(3)\nexcept SystemExit as error: error.code", 0)])
+def test_exit_handlers_learn_whether_the_process_fails(python, ending, status):
+    """It runs without PyTorch, which the system's Python lacks."""
+    done = subprocess.run([python, "-c", EXIT_STATUS + ending, SOURCE / "apps/bindings/python/weft_torch"],
+                          capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stdout) == (status, f"{status != 0}\n"), done.stderr
 
 
 UNSAFE_CACHE = """
@@ -214,7 +239,8 @@ def test_a_model_trains_as_on_gloo_under_torchrun_on_two_hosts(hosts, env):
 @pytest.mark.parametrize("scenario, status", [("death", -9), ("exception", 1),
                                               ("exception_with_pending_collective", 1), ("exception_before_destroy", 1),
                                               ("exception_before_destroy_at_exit", 1),
-                                              ("exit_with_pending_collective", 4), ("exit_before_destroy", 4)])
+                                              ("exit_with_pending_collective", 4), ("exit_before_destroy", 4),
+                                              ("exit_with_empty_message", 1)])
 def test_a_rank_that_fails_raises_an_error_on_the_other(hosts, env, scenario, status):
     assert passed(start_ranks(hosts, env, scenario)) == [(0, 1), (status, 0)]
 
