@@ -18,8 +18,10 @@ weft_pytest(test_replication_mutants.py)
 # In this run an empty backup copies a log whose first block is damaged, and later becomes the primary.
 add_test(NAME replication_sim_damaged_start COMMAND replication_sim 1 7000000954)
 # In this one a backup gets a block just after it has told the primary, whose copy is damaged, that it lacks it.
-add_test(NAME replication_sim_late_block COMMAND replication_sim 1 100992)
+add_test(NAME replication_sim_late_block COMMAND replication_sim 1 100038)
 # In this one a new primary's last block is torn, and one backup has it.
 add_test(NAME replication_sim_torn_primary COMMAND replication_sim 1 108590)
+# In this one an uncommitted block is damaged on one replica and torn on another, and an intact block follows it.
+add_test(NAME replication_sim_damaged_and_torn COMMAND replication_sim 1 48)
 set_tests_properties(replication_sim_damaged_start replication_sim_late_block replication_sim_torn_primary
-                     PROPERTIES LABELS "simulation;sequential")
+                     replication_sim_damaged_and_torn PROPERTIES LABELS "simulation;sequential")

@@ -119,7 +119,6 @@ static void tear_range(struct node *node, const struct replica_range *range, con
 	for (uint64_t at = range->first; at < range->to; at++) {
 		node->is_torn[at] = draw(2);
 		node->blocks[at] = node->is_torn[at] ? 0 : blocks[at - range->first];
-		faults_of(blocks[at - range->first])->torn += node->is_torn[at];
 		totals.torn += node->is_torn[at];
 	}
 	node->end = MAX(node->end, range->to); /* the replica sees it after its restart */

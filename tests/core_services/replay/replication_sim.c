@@ -32,13 +32,10 @@ static bool is_reported(uint64_t at)
 	return at < world.base || world.records[world.committed[at]].is_destroyed;
 }
 
-/* A message that was never committed passes for a duplicate only if a disk has failed, and a quorum of its copies is bad. */
+/* A message that was never committed passes for a duplicate only if failed disks have destroyed a quorum of its copies. */
 static bool is_beyond_repair(unsigned int publisher, unsigned int sequence)
 {
-	const struct message_faults *faults = &world.faults[publisher][sequence];
-
-	return !world.is_serial && faults->damaged &&
-	       faults->damaged + faults->torn >= (world.has_had_one_copy ? 1 : 2);
+	return !world.is_serial && world.faults[publisher][sequence].damaged >= (world.has_had_one_copy ? 1 : 2);
 }
 
 static void learn_commit(uint64_t at, uint16_t block)

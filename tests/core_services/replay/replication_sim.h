@@ -58,7 +58,7 @@ struct world {
 	uint16_t offsets[PUBLISHERS][OFFSETS]; /* after each committed message */
 	bool is_repeated[OFFSETS];             /* its message is recorded again, so the block must not reappear */
 	struct message_faults {
-		unsigned int damaged, torn; /* copies of the message */
+		unsigned int damaged; /* copies of the message */
 	} faults[PUBLISHERS][OFFSETS];
 };
 

@@ -30,6 +30,7 @@ MISTAKES = {
     "damage-is-passed-on": ("weft__replication_may_truncate(replica, range.first)", "false"),
     "committed-damage-is-truncated": ("commit_bound(replica, end) : end", "replica->log.commit : end"),
     "torn-block-counts-as-a-copy": ("peer->status.flags & REPLICA_DAMAGED_TAIL", "false"),
+    "torn-block-protects-its-successor": ("bound <= hole->end", "bound < hole->end"),
     "stale-read": ("replica->read_end = UINT64_MAX;", ""),
 }
 

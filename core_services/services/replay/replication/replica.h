@@ -7,8 +7,8 @@
  *   - At least `quorum` members of the in-sync set have reached each committed offset.
  *
  * Several blocks can be uncommitted. If one were lost and the next intact, a new primary would take the lost messages for
- * duplicates. So a replica syncs an uncommitted block before it writes the next, and an election truncates the log at damage that
- * cannot have been committed.
+ * duplicates. So a replica syncs an uncommitted block before it writes the next, and an election truncates the blocks after
+ * damage unless they can have been committed.
  */
 #ifndef WEFT_REPLAY_REPLICA_H
 #define WEFT_REPLAY_REPLICA_H
@@ -211,7 +211,7 @@ void weft__replication_lead(struct log_replica *replica);
 void weft__replication_transfer(struct log_replica *replica);
 /* Whether blocks of that part may still be in flight from here, or have reached a peer after it said that it lacks them. */
 bool weft__replication_may_have_sent(const struct log_replica *replica, uint64_t start, uint64_t end);
-/* Whether a primary must not send the block at that offset, which follows a hole, since an election may still truncate both. */
+/* Whether a primary must not send the block at that offset, which follows a hole, since an election may still truncate it. */
 bool weft__replication_may_truncate(struct log_replica *replica, uint64_t offset);
 bool weft__replication_has_damaged_tail(struct log_replica *replica);
 bool weft__replication_note_write(struct log_replica *replica, bool has_succeeded);

@@ -158,6 +158,18 @@ static bool may_deny(struct log_replica *replica, const struct replica_peer *pee
 	return false;
 }
 
+/* A primary notes the hole at the start of a range. It reports none in an uncommitted block of its own, which ends its epoch. */
+static bool may_skip(struct log_replica *replica, const struct replica_range *range)
+{
+	uint64_t end = MIN(range->first, replica->log.end);
+
+	if (range->kind != REPLICA_FETCH_TAIL)
+		weft__replication_add_hole(replica, MAX(range->from, replica->log.commit), end);
+	else if (weft__replication_add_hole(replica, range->from, end))
+		return false;
+	return end <= MAX(range->from, MAX(replica->log.commit, replica->inherited_end));
+}
+
 /* Returns the end of the range that it has sent, or 0. */
 static uint64_t supply(struct log_replica *replica, struct replica_peer *peer, enum replica_fetch_kind kind,
 		       uint64_t from, uint64_t limit)
@@ -167,10 +179,9 @@ static uint64_t supply(struct log_replica *replica, struct replica_peer *peer, e
 
 	if (from >= limit || !replica->ops->read(replica->user, peer->status.recorder, &range, limit))
 		return 0;
-	if (kind == REPLICA_FETCH_TAIL && range.first > range.from &&
-	    (weft__replication_add_hole(replica, range.from, range.first) ||
-	     range.first > MAX(replica->log.commit, replica->inherited_end) ||
-	     weft__replication_may_truncate(replica, range.first)))
+	if (replica_leads(replica) && range.first > range.from && !may_skip(replica, &range))
+		return 0;
+	if (kind == REPLICA_FETCH_TAIL && weft__replication_may_truncate(replica, range.first))
 		return 0;
 	if (range.first > range.from && !may_deny(replica, peer, &range))
 		return 0;

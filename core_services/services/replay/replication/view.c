@@ -123,22 +123,33 @@ static uint64_t commit_bound(struct log_replica *replica, uint64_t absent_end)
 	return MAX(nth_highest(ends, view->quorum), replica->log.commit);
 }
 
-bool weft__replication_may_truncate(struct log_replica *replica, uint64_t offset)
+/*
+ * Whether blocks follow a hole that is not known to be committed, and none of them has reached a quorum. A quorum that ends with
+ * the hole proves nothing, because a torn write leaves the same end as a block that was acknowledged.
+ */
+static bool has_uncommitted_successor(const struct log_replica *replica, const struct replica_hole *hole,
+				      uint64_t bound)
 {
-	return offset < replica->log.end && offset > commit_bound(replica, 0);
+	return MAX(hole->start, replica->log.commit) < hole->end && bound <= hole->end && hole->end < replica->log.end;
 }
 
-/* Where the log has to end, so that no block follows a hole that is known to be uncommitted. */
+bool weft__replication_may_truncate(struct log_replica *replica, uint64_t offset)
+{
+	for (size_t i = 0; i < replica->hole_count; i++)
+		if (replica->holes[i].end <= offset &&
+		    has_uncommitted_successor(replica, &replica->holes[i], commit_bound(replica, 0)))
+			return true;
+	return false;
+}
+
+/* Where the log has to end, so that a hole is followed by no block that is known to be uncommitted. */
 static uint64_t usable_end(struct log_replica *replica)
 {
 	uint64_t end = replica->log.end, bound = replica->hole_count ? commit_bound(replica, end) : end;
 
-	for (size_t i = 0; i < replica->hole_count; i++) {
-		const struct replica_hole *hole = &replica->holes[i];
-
-		if (MAX(hole->start, bound) < hole->end && hole->end < replica->log.end)
-			end = MIN(end, MAX(hole->start, bound));
-	}
+	for (size_t i = 0; i < replica->hole_count; i++)
+		if (has_uncommitted_successor(replica, &replica->holes[i], bound))
+			end = MIN(end, MAX(replica->holes[i].start, bound));
 	return end;
 }
 
@@ -320,6 +331,12 @@ void weft__replication_lead(struct log_replica *replica)
 
 	if (next->epoch) /* the store may hold either view */
 		commit = MIN(commit, reached_by(replica, next, next->quorum));
+	for (size_t i = 0; i < replica->hole_count; i++) { /* the backups' copies of a damaged block may all be torn */
+		const struct replica_hole *hole = &replica->holes[i];
+
+		if (hole->end > replica->inherited_end || weft__replication_may_truncate(replica, hole->end))
+			commit = hole->end > replica->log.commit ? MIN(commit, hole->start) : commit;
+	}
 	replica->log.commit = MAX(replica->log.commit, commit);
 	/* A block that is damaged before its commit cannot be copied. Publishers send it again to the next primary. */
 	for (size_t i = 0; i < replica->hole_count && !next->epoch; i++)
