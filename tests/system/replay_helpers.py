@@ -32,8 +32,3 @@ def drain(host, *options):
 def reopen_upgrade(hosts):
     """Makes a new cluster like one whose upgrade from version 0.3.0 is not finished."""
     hosts[0].run("weft", "config", "set", "-n", "weft", "upgrade/format", 3)
-
-
-def begin_recording(host, directory="log"):
-    """As join, but it does not wait until the recorder is ready."""
-    return host.start("weft", "topics", "record", "t.>", "--dir", directory, "--name", "orders")

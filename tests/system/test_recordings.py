@@ -11,7 +11,7 @@ import pytest
 from clock_helpers import SteppedClock
 from cluster import ask
 from harness import BUILD, SOURCE, eventually
-from replay_helpers import begin_recording, drain, join, record, reopen_upgrade, store
+from replay_helpers import drain, join, record, reopen_upgrade, store
 from topic_helpers import numbers, publish, subscribe
 
 # For what only private logs do. test_recordings_replicated.py has the counterparts.
@@ -327,7 +327,7 @@ def test_a_host_that_has_missed_the_creation_of_a_recording_reports_no_success(c
     else:
         network.block((first, second))
         eventually(lambda: second.run("weft", "config", "ls", "--timeout", "1s", check=False).returncode)
-    begin_recording(first).expect("is pending")
+    join(first)
     python = second.start(sys.executable, "-c", """if True:
         import weft
         publisher = weft.Node().publisher("t.b")

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from harness import BUILD, eventually
-from replay_helpers import begin_recording, drain, join, record, store
+from replay_helpers import drain, join, record, store
 from topic_helpers import numbers
 
 pytestmark = pytest.mark.full
@@ -111,7 +111,7 @@ def test_messages_are_recorded_again_if_the_first_of_several_uncommitted_blocks_
     with segment.open("r+b") as file:
         os.pwrite(file.fileno(), b"damaged", segment.read_bytes().index(b"<8>"))
     host.run("rm", disk / "filler")
-    begin_recording(host).expect(" as recorder ")
+    join(host, directory="log")
     assert publisher.wait() == 0
     for recorder in primary, backup:
         assert bool(drain(host, "--recorder", recorder.id) == "".join(lines))

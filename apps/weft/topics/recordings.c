@@ -59,17 +59,19 @@ static const char *state_of(const struct weft_recording_info *info, unsigned int
 
 static int add_recording(const struct weft_recording_info *info, void *list)
 {
-	json_t *recorders = json_array();
+	json_t *recorders = json_array(), *unconfirmed = json_array();
 
+	for (unsigned int i = 0; i < info->unconfirmed_count; i++)
+		json_array_append_new(unconfirmed, json_string(info->unconfirmed_hosts[i]));
 	for (unsigned int i = 0; i < info->recorder_count; i++)
 		json_array_append_new(recorders,
 				      json_pack("{so ss sb ss sn sn sn}", "id", json_id(info->recorders[i]), "host",
 						info->hosts[i], "disk_failing", info->is_disk_failing[i], "state",
 						state_of(info, i), "start", "end", "lag_bytes"));
-	if (json_array_append_new(list,
-				  json_pack("{ss ss si so sI so sn}", "name", info->name, "pattern", info->pattern,
-					    "copies", (int)info->copies, "recorders", recorders, "epoch",
-					    (json_int_t)info->epoch, "primary", json_id(info->primary), "commit")) < 0)
+	if (json_array_append_new(list, json_pack("{ss ss si so sI so sn so}", "name", info->name, "pattern",
+						  info->pattern, "copies", (int)info->copies, "recorders", recorders,
+						  "epoch", (json_int_t)info->epoch, "primary", json_id(info->primary),
+						  "commit", "unconfirmed_hosts", unconfirmed)) < 0)
 		return weft_set_error(WEFT_ENOMEM, "no memory for the list");
 	return 0;
 }
@@ -108,6 +110,19 @@ static const char *number_field(const json_t *object, const char *key, char text
 	return json_is_integer(json_object_get(object, key)) ? text : "-";
 }
 
+/* On standard error, so that scripts can still read the table. */
+static void print_unconfirmed(const json_t *row)
+{
+	const json_t *hosts = json_object_get(row, "unconfirmed_hosts");
+
+	if (!json_array_size(hosts))
+		return;
+	fprintf(stderr, "weft: the recording %s is not confirmed by", text_field(row, "name"));
+	for (size_t i = 0; i < json_array_size(hosts); i++)
+		fprintf(stderr, "%s %s", i ? "," : "", json_string_value(json_array_get(hosts, i)));
+	fputs(": what those hosts publish is not recorded until they are back\n", stderr);
+}
+
 static void print_table(const json_t *list)
 {
 	json_t *table = table_new("NAME\tPATTERN\t>COPIES\tRECORDER\tHOST\tSTATE\t>START\t>END\t>COMMIT\t>LAG");
@@ -129,6 +144,9 @@ static void print_table(const json_t *list)
 		}
 	}
 	table_print(table, 0);
+	fflush(stdout);
+	json_array_foreach(list, i, row)
+		print_unconfirmed(row);
 }
 
 static int list(const struct recordings_command *command, uint64_t deadline_ns)

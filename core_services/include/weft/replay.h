@@ -103,8 +103,8 @@ WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const stru
  */
 WEFT_API int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns);
 /* Returns whether the recorder serves replays. A recorder of a named recording first fetches what it lacks from the
- * others that answer, which happens in weft_recorder_run. It records, but is not ready, while the recording is
- * pending (see weft_recording_set). Thread: one at a time. */
+ * others that answer, which happens in weft_recorder_run. A new one also waits for the hosts' confirmations,
+ * as weft_recording_set does. Thread: one at a time. */
 WEFT_API bool weft_recorder_is_ready(const struct weft_recorder *recorder);
 /* Returns the random number that identifies the recorder's log. It is the same after a restart. Thread: any. */
 WEFT_API uint64_t weft_recorder_id(const struct weft_recorder *recorder);
@@ -125,6 +125,8 @@ struct weft_recording_info {
 	bool is_behind[WEFT_RECORDERS_MAX];       /* it may lack committed messages */
 	/* Of its replicated log. Both are 0 until the recording has changed over, and primary also during an election */
 	uint64_t epoch, primary;
+	const char *const *unconfirmed_hosts; /* those that may not know of the recording: see weft_recording_set */
+	unsigned int unconfirmed_count;
 };
 
 /* Borrows recording. Anything but 0 ends the listing, which returns it. */
@@ -133,10 +135,10 @@ typedef int weft_recording_fn(const struct weft_recording_info *recording, void 
 /*
  * Creates a named recording, or changes its copies. While it exists, flushing and closing a publisher of a matching
  * topic succeed only once that many of its recorders, 1 to WEFT_RECORDERS_MAX, have the messages on disk. The name is 1
- * to 64 of [A-Za-z0-9._-]. A new recording is pending until every host of the roster knows of it, and the call waits for
- * that. Borrows its arguments. Errors: -WEFT_EINVAL, -WEFT_ECONFLICT (it has another pattern), -WEFT_ENOSPC (there are
- * WEFT_RECORDINGS_MAX), -WEFT_ETIMEDOUT (also if it stays pending; repeat the call), -WEFT_ECONNREFUSED (it is pending,
- * and this weftd has no overlay), and the errors of weft_config_commit. Thread: owner of control.
+ * to 64 of [A-Za-z0-9._-]. It waits up to 2 s until all hosts have confirmed a new recording. It succeeds without them, but
+ * logs a warning, because what they publish is not recorded until they are back. Borrows its arguments. Errors:
+ * -WEFT_EINVAL, -WEFT_ECONFLICT (it has another pattern), -WEFT_ENOSPC (there are WEFT_RECORDINGS_MAX), and the errors
+ * of weft_config_commit. Thread: owner of control.
  */
 WEFT_API int weft_recording_set(struct weft_control *control, const char *name, const char *pattern,
 				unsigned int copies, uint64_t deadline_ns);

@@ -8,7 +8,8 @@
  * and gets the result:
  *     {"answer": ANY or null, "answered": COUNT, "missing": [NAME, ...]}
  * Only "op" and "kind" are required. "local" asks this member alone, and "to": NAME that member alone. With "roster": true,
- * "missing" names exactly the hosts of the roster that have not answered, including those that have stopped gracefully.
+ * "missing" names exactly the hosts of the roster that have not answered, including those that have stopped gracefully, and
+ * "down" counts those of them that are known not to run. "roster": [NAME, ...] does the same, but asks no other hosts.
  */
 #ifndef WEFT_INTERNAL_QUERY_H
 #define WEFT_INTERNAL_QUERY_H

@@ -39,7 +39,7 @@ struct query {
 	struct weft_list branches; /* that have not replied */
 	bool awaits_self, is_merging, covers_roster, names_only_roster;
 	json_t *answers, *missing; /* the latter has ids */
-	json_int_t answered;
+	json_int_t answered, down; /* the latter counts the hosts of the roster that were not asked */
 };
 
 static json_t *id_json(uint64_t id)
@@ -163,11 +163,10 @@ static void append_if_missing(const struct weft_mesh_host *host, void *user)
 
 static json_t *missing_names(const struct query *query)
 {
-	struct missing_hosts missing = {query->missing, NULL};
+	struct missing_hosts missing = {query->missing, query->names_only_roster ? json_array() : NULL};
 
 	if (!query->names_only_roster)
 		return names_of(query->queries->mesh, query->missing, query->covers_roster);
-	missing.names = json_array();
 	weft_mesh_roster(query->queries->mesh, append_if_missing, &missing);
 	return missing.names;
 }
@@ -204,6 +203,8 @@ static void finish(struct query *query)
 			 : json_incref(json_array_get(query->answers, 0));
 	result = json_pack("{so? sI so}", "answer", answer, "answered", query->answered, "missing",
 			   query->done ? missing_names(query) : json_incref(query->missing));
+	if (query->names_only_roster)
+		json_object_set_new(result, "down", json_integer(query->down));
 	weft_list_remove(&query->link);
 	weft_timer_cancel(queries->worker, &query->timer);
 	queries->running_count--;
@@ -340,13 +341,22 @@ struct query_targets {
 	json_t *by_state[WEFT_OVERLAY_LEFT]; /* one that has left is not missing */
 	const char *only;                    /* NULL: all */
 	bool has_self;
+	const json_t *names; /* if it is an array, no others are asked */
 };
+
+static bool is_named(const struct query_targets *targets, const char *name)
+{
+	for (size_t i = 0; i < json_array_size(targets->names); i++)
+		if (strcmp(json_string_value(json_array_get(targets->names, i)) ?: "", name) == 0)
+			return true;
+	return !json_is_array(targets->names);
+}
 
 static void add_target(const struct weft_overlay_member *member, void *user)
 {
 	struct query_targets *targets = user;
 
-	if (targets->only && strcmp(member->name, targets->only) != 0)
+	if ((targets->only && strcmp(member->name, targets->only) != 0) || !is_named(targets, member->name))
 		return;
 	targets->has_self |= member->id == targets->self;
 	if (member->id != targets->self && member->state < WEFT_OVERLAY_LEFT)
@@ -357,7 +367,8 @@ static void add_unasked(const struct weft_mesh_host *host, void *user)
 {
 	const struct query_targets *targets = user;
 
-	if (host->id != targets->self && !has_id(targets->by_state[WEFT_OVERLAY_ALIVE], host->id) &&
+	if (host->id != targets->self && is_named(targets, host->name) &&
+	    !has_id(targets->by_state[WEFT_OVERLAY_ALIVE], host->id) &&
 	    !has_id(targets->by_state[WEFT_OVERLAY_SUSPECT], host->id))
 		json_array_append_new(targets->by_state[WEFT_OVERLAY_DEAD], id_json(host->id));
 }
@@ -376,13 +387,17 @@ int query_start(struct queries *queries, json_t *json, query_done_fn *done, void
 	targets = (struct query_targets){queries->self,
 					 {alive = json_array(), suspect = json_array(), query->missing},
 					 json_string_value(json_object_get(json, "to")),
-					 false};
+					 .names = json_object_get(json, "roster")};
 	query->covers_roster = !targets.only && !json_is_true(json_object_get(json, "local"));
 	if (query->covers_roster || targets.only)
 		weft_mesh_members(queries->mesh, add_target, &targets);
-	query->names_only_roster = query->covers_roster && json_is_true(json_object_get(json, "roster"));
-	if (query->names_only_roster)
+	query->names_only_roster = query->covers_roster &&
+				   (json_is_true(targets.names) || json_is_array(targets.names));
+	if (query->names_only_roster) {
+		json_array_clear(query->missing);
 		weft_mesh_roster(queries->mesh, add_unasked, &targets);
+		query->down = (json_int_t)json_array_size(query->missing);
+	}
 	query->awaits_self = !targets.only || targets.has_self;
 	/* Two levels, as far as the fanout allows. */
 	while (query->fanout < FANOUT_MAX && query->fanout * query->fanout < json_array_size(alive))

@@ -6,36 +6,84 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <weft/log.h>
 
+#define WAIT_NS (2 * REPLAY_SECOND_NS)
 #define QUERY_NS REPLAY_SECOND_NS
 #define BACKOFF_MIN_NS (REPLAY_SECOND_NS / 20)
 #define BACKOFF_MAX_NS (2 * REPLAY_SECOND_NS)
 #define POLL_NS (REPLAY_SECOND_NS / 200)
 #define NAMED_HOSTS_MAX 3u
 
-static void name_hosts(struct recording_creation *creation, const struct weft_value *missing)
+static size_t count_hosts(const struct weft_value *hosts)
 {
-	char *end = creation->obstacle;
 	size_t count = 0;
 
-	for (struct weft_value host; (host = weft_value_at(missing, count)).type == WEFT_VALUE_STRING; count++)
-		if (count < NAMED_HOSTS_MAX)
-			end += sprintf(end, "%s%.63s", count ? ", " : "", host.string);
-	if (count > NAMED_HOSTS_MAX)
-		end += sprintf(end, " and %zu more", count - NAMED_HOSTS_MAX);
-	if (count)
-		stpcpy(end, " may not know of it: start or reconnect each host, or remove it with `weft leave`");
+	while (hosts->type == WEFT_VALUE_LIST && weft_value_at(hosts, count).type == WEFT_VALUE_STRING)
+		count++;
+	return count;
 }
 
-/* The comparison spares the key of a recording that was created again meanwhile. */
-static int complete(const struct recording_creation *creation)
+static void warn(const struct recording_creation *creation)
+{
+	size_t count = creation->hosts ? count_hosts(creation->hosts) : 0;
+	char names[NAMED_HOSTS_MAX * 65 + 32], *end = names;
+
+	for (size_t i = 0; i < MIN(count, NAMED_HOSTS_MAX); i++)
+		end += sprintf(end, "%s%.63s", i ? ", " : "", weft_value_at(creation->hosts, i).string);
+	if (count > NAMED_HOSTS_MAX)
+		sprintf(end, " and %zu more", count - NAMED_HOSTS_MAX);
+	if (count)
+		weft_log(
+			WEFT_LOG_WARN, "fallback",
+			"the recording %s is not confirmed by %s: what those hosts publish is not recorded until they are back",
+			creation->name, names);
+	else
+		weft_log(WEFT_LOG_WARN, "fallback", "cannot check that all hosts know of the recording %s: %s",
+			 creation->name, *creation->error ? creation->error : "no answer came in time");
+}
+
+/* With a deadline, it waits for the commit. The comparison spares a key that has changed meanwhile. */
+static void save(struct recording_creation *creation, uint64_t deadline_ns)
 {
 	const struct weft_config_compare compare = {WEFT_CONFIG_IF_REVISION, creation->path,
-						    .revision = creation->revision};
-	const struct weft_config_op op = {.action = WEFT_CONFIG_DELETE, .path = creation->path};
+						    .revision = creation->entry->revision};
+	struct weft_config_op op = {.action = WEFT_CONFIG_DELETE, .path = creation->path};
 	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, &compare, 1, &op, 1, 0};
 
-	return weft_config_commit_async(creation->control, &txn, replay_now() + QUERY_NS, NULL, NULL);
+	if (count_hosts(creation->hosts))
+		op = (struct weft_config_op){WEFT_CONFIG_SET, creation->path, .value = *creation->hosts};
+	creation->is_save_due = false;
+	/* After a failure, the next query finds the key outdated again. */
+	(void)(deadline_ns ? weft_config_commit(creation->control, &txn, deadline_ns, NULL)
+			   : weft_config_commit_async(creation->control, &txn, replay_now() + QUERY_NS, NULL, NULL));
+}
+
+static bool is_unconfirmed(const struct weft_value *stored, const char *host)
+{
+	for (size_t i = 0, count = count_hosts(stored); i < count; i++)
+		if (strcmp(weft_value_at(stored, i).string, host) == 0)
+			return true;
+	return stored->type != WEFT_VALUE_LIST;
+}
+
+/* A confirmation is final, so the stored list only shrinks, even if the recorders reach different hosts. */
+static int take_missing(struct recording_creation *creation, const struct weft_value *missing)
+{
+	size_t count = count_hosts(missing), kept = 0;
+	struct weft_value *names = calloc(count + 1, sizeof *names);
+	int rc;
+
+	if (!names)
+		return weft_set_error(WEFT_ENOMEM, "no memory for the list of hosts");
+	for (size_t i = 0; i < count; i++)
+		if (is_unconfirmed(&creation->entry->value, weft_value_at(missing, i).string))
+			names[kept++] = weft_value_at(missing, i);
+	weft_value_free(&creation->hosts);
+	rc = weft_value_list(names, kept, &creation->hosts);
+	creation->is_save_due = rc == 0 && (!kept || !weft_value_equal(creation->hosts, &creation->entry->value));
+	free(names);
+	return rc;
 }
 
 /* The answer may be null, which only weft_value_from_yaml_notes takes, and only with a callback. */
@@ -46,19 +94,18 @@ static void ignore_null(const char *path, const char *message, void *user)
 
 static int take_reply(struct recording_creation *creation, const char *text)
 {
-	struct weft_value *reply, missing;
+	struct weft_value *reply, missing, down;
 	int rc = weft_value_from_yaml_notes(text, strlen(text), "the answer of the hosts", NULL, ignore_null, NULL,
 					    &reply);
 
 	if (rc < 0)
 		return rc;
 	missing = weft_value_find(reply, "missing");
-	if (missing.type != WEFT_VALUE_LIST)
-		rc = weft_set_error(WEFT_EPROTO, "weftd has not asked the hosts");
-	else if (weft_value_at(&missing, 0).type == WEFT_VALUE_NONE)
-		rc = complete(creation);
-	else
-		name_hosts(creation, &missing);
+	down = weft_value_find(reply, "down");
+	rc = missing.type == WEFT_VALUE_LIST ? take_missing(creation, &missing)
+					     : weft_set_error(WEFT_EPROTO, "weftd has not asked the hosts");
+	if (down.type == WEFT_VALUE_INTEGER && (size_t)down.integer == count_hosts(&missing))
+		creation->wait_ns = 0;
 	weft_value_free(&reply);
 	return rc;
 }
@@ -66,89 +113,133 @@ static int take_reply(struct recording_creation *creation, const char *text)
 static void end_query(struct recording_creation *creation, int rc)
 {
 	if (rc < 0)
-		snprintf(creation->obstacle, sizeof creation->obstacle, "%s", weft_last_error());
-	creation->error = rc;
-	creation->state = CREATION_PENDING;
+		snprintf(creation->error, sizeof creation->error, "%s", weft_last_error());
+	if (rc == -WEFT_ECONNREFUSED) /* weftd has no overlay */
+		creation->wait_ns = 0;
+	creation->is_querying = false;
 	creation->backoff_ns = MIN(MAX(2 * creation->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
 	creation->query_ns = replay_now() + creation->backoff_ns;
 }
 
 static void on_reply(int status, char *reply, void *user)
 {
-	struct recording_creation *creation = user;
-
-	*creation->obstacle = '\0';
-	end_query(creation, status ?: take_reply(creation, reply));
+	end_query(user, status ?: take_reply(user, reply));
 	free(reply);
 }
 
 /* It extends the query "host", because an older weftd lets a query of an unknown kind time out. */
-static void begin_query(struct recording_creation *creation, uint64_t created)
+static void format_request(struct recording_creation *creation, uint64_t created)
 {
-	int rc = creation->requester
-			 ? 0
-			 : weft__members_requester_open(creation->control, on_reply, creation, &creation->requester);
+	const struct weft_value *stored = &creation->entry->value;
+	size_t count = count_hosts(stored), len = 0;
+	char names[sizeof creation->request - 160];
 
-	if (rc < 0) {
-		end_query(creation, rc);
-		return;
-	}
+	/* A host may stay down for long, so the others are not asked again, unless the list is too long. */
+	for (size_t i = 0; i < count && len < sizeof names; i++)
+		len += (size_t)snprintf(names + len, sizeof names - len, "%s\"%s\"%s", i ? "," : "[",
+					weft_value_at(stored, i).string, i + 1 < count ? "" : "]");
 	snprintf(creation->request, sizeof creation->request,
-		 "{\"op\":\"query\",\"kind\":\"host\",\"roster\":true,\"request\":{\"recording\":%" PRIu64
+		 "{\"op\":\"query\",\"kind\":\"host\",\"roster\":%s,\"request\":{\"recording\":%" PRIu64
 		 "},\"timeout_ns\":%" PRIu64 "}",
-		 created, QUERY_NS);
-	creation->state = CREATION_QUERYING;
-	weft__members_request(creation->requester, creation->request, 0, replay_now() + 2 * QUERY_NS);
+		 count && len < sizeof names ? names : "true", created, QUERY_NS);
 }
 
-static int read_key(struct weft_control *control, const char *path, struct weft_config_entry *out)
+int weft__recording_pending_fetch(struct weft_control *control, const char *name, uint64_t created,
+				  struct weft_config_entry **out)
 {
+	char path[VIEW_PATH_BYTES];
+	struct weft_config_entry *entry;
+	int rc = weft_config_fetch(control, RECORDINGS_NAMESPACE, recording_pending_path(name, path), WEFT_CONFIG_STALE,
+				   0, &entry);
+
+	if (rc < 0)
+		return rc;
+	if (entry->revision < created) { /* an older release has ended a recording, and left the key */
+		free(entry);
+		return -WEFT_ENOENT;
+	}
+	*out = entry;
+	return 0;
+}
+
+static void begin_query(struct recording_creation *creation)
+{
+	struct weft_config_entry recording, *entry = NULL;
 	char buffer[4096];
+	int rc = weft_config_get(creation->control, RECORDINGS_NAMESPACE, creation->name, WEFT_CONFIG_STALE, buffer,
+				 sizeof buffer, &recording);
 
-	return weft_config_get(control, RECORDINGS_NAMESPACE, path, WEFT_CONFIG_STALE, buffer, sizeof buffer, out);
-}
-
-void weft__recording_creation_poll(struct recording_creation *creation, struct weft_control *control, const char *name)
-{
-	struct weft_config_entry pending, recording;
-	int rc;
-
-	if (creation->state == CREATION_COMPLETE)
-		return;
-	creation->control = control;
-	rc = read_key(control, recording_pending_path(name, creation->path), &pending)
-		     ?: read_key(control, name, &recording);
+	rc = rc ?: weft__recording_pending_fetch(creation->control, creation->name, recording.created, &entry);
+	if (entry) {
+		creation->is_save_due &= creation->entry && creation->entry->revision == entry->revision;
+		free(creation->entry);
+		creation->entry = entry;
+	}
 	if (rc == -WEFT_ENOENT) {
 		weft__recording_creation_close(creation);
 		creation->state = CREATION_COMPLETE;
-	} else if (rc == 0 && creation->state != CREATION_QUERYING && replay_now() >= creation->query_ns) {
-		creation->revision = pending.revision;
-		begin_query(creation, recording.created);
+		return;
 	}
+	if (rc == 0 && !creation->requester)
+		rc = weft__members_requester_open(creation->control, on_reply, creation, &creation->requester);
+	if (rc != 0) {
+		end_query(creation, rc);
+		return;
+	}
+	format_request(creation, recording.created);
+	creation->is_querying = true;
+	weft__members_request(creation->requester, creation->request, 0, replay_now() + 2 * QUERY_NS);
+}
+
+void weft__recording_creation_init(struct recording_creation *creation, const char *name)
+{
+	*creation = (struct recording_creation){CREATION_WAITING, .name = name, .wait_ns = replay_now() + WAIT_NS};
+	recording_pending_path(name, creation->path);
+}
+
+/* deadline_ns: as in save. */
+static void advance(struct recording_creation *creation, struct weft_control *control, uint64_t deadline_ns)
+{
+	bool has_all = creation->hosts && !count_hosts(creation->hosts);
+
+	creation->control = control;
+	if (creation->state == CREATION_WAITING && (has_all || replay_now() >= creation->wait_ns)) {
+		if (!has_all)
+			warn(creation);
+		creation->state = CREATION_PENDING;
+	}
+	if (creation->state == CREATION_PENDING && creation->hosts && creation->is_save_due)
+		save(creation, deadline_ns);
+	else if (creation->state != CREATION_COMPLETE && !creation->is_querying && replay_now() >= creation->query_ns)
+		begin_query(creation);
+}
+
+void weft__recording_creation_poll(struct recording_creation *creation, struct weft_control *control)
+{
+	advance(creation, control, 0);
 }
 
 void weft__recording_creation_close(struct recording_creation *creation)
 {
 	if (creation->requester)
 		weft__members_requester_close(&creation->requester);
-	if (creation->state == CREATION_QUERYING)
-		creation->state = CREATION_PENDING;
+	weft_value_free(&creation->hosts);
+	free(creation->entry);
+	creation->entry = NULL;
+	creation->is_querying = false;
 }
 
-int weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns)
+void weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns)
 {
-	struct recording_creation creation = {0};
+	struct recording_creation creation;
 
+	weft__recording_creation_init(&creation, name);
+	creation.wait_ns = MIN(creation.wait_ns, deadline_ns);
 	for (;;) {
-		weft__recording_creation_poll(&creation, control, name);
-		if (creation.state == CREATION_COMPLETE)
-			return 0;
-		if (creation.error == -WEFT_ECONNREFUSED || replay_now() >= deadline_ns)
+		advance(&creation, control, MIN(replay_now() + WAIT_NS, deadline_ns));
+		if (creation.state != CREATION_WAITING)
 			break;
-		weft_worker_turn(weft_control_worker(control), MIN(replay_now() + POLL_NS, deadline_ns));
+		weft_worker_turn(weft_control_worker(control), replay_now() + POLL_NS);
 	}
 	weft__recording_creation_close(&creation);
-	return weft_set_error(creation.error == -WEFT_ECONNREFUSED ? WEFT_ECONNREFUSED : WEFT_ETIMEDOUT,
-			      "the recording %s exists, but is pending, because %s", name,
-			      *creation.obstacle ? creation.obstacle : "the hosts have not confirmed it in time");
 }

@@ -1,32 +1,41 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Completes the creation of a named recording. A host that is cut off cannot know of it, and its topics must work without the
- * store. So the recording is pending, and its creation has not succeeded, until every host of the roster has confirmed it.
+ * Asks the hosts to confirm a new recording. A host that is cut off cannot know of it, and its topics must work without the store.
+ * So the recording is pending until every host of the roster has confirmed it. Its creator waits briefly, and then warns.
  */
 #ifndef WEFT_REPLAY_CREATION_H
 #define WEFT_REPLAY_CREATION_H
 
 #include "replay/replication/config.h"
 
-#define PENDING_SUFFIX "/pending" /* of a key that exists while the recording is pending */
+/* Of a key that exists while the recording is pending. It is true at first, and then the list of the unconfirmed hosts. */
+#define PENDING_SUFFIX "/pending"
 
 struct recording_creation {
-	enum creation_state { CREATION_UNKNOWN, CREATION_PENDING, CREATION_QUERYING, CREATION_COMPLETE } state;
+	enum { CREATION_WAITING, CREATION_PENDING, CREATION_COMPLETE } state; /* the first ends with a warning */
 	struct weft_control *control;
+	const char *name;
 	struct members_requester *requester; /* NULL: none is open */
-	uint64_t revision;                   /* of the key, when the query began */
-	uint64_t query_ns, backoff_ns;       /* when the next query begins, and the pause before it */
-	int error;                           /* of the last query */
-	char path[VIEW_PATH_BYTES], request[160];
-	char obstacle[320]; /* why the last query has not completed it, or "" */
+	struct weft_config_entry *entry;     /* the key, when the last query began; or NULL */
+	struct weft_value *hosts;            /* the unconfirmed ones after the last answer, or NULL */
+	bool is_querying, is_save_due;
+	uint64_t wait_ns;              /* when the wait ends */
+	uint64_t query_ns, backoff_ns; /* when the next query begins, and the pause before it */
+	char path[VIEW_PATH_BYTES], request[2048];
+	char error[200]; /* of the last query that failed, or "" */
 };
 
-/* Into zeros. Keeps control. Asks the hosts when that is due, and never waits. The connection's callbacks continue it. */
-void weft__recording_creation_poll(struct recording_creation *creation, struct weft_control *control, const char *name);
+/* Keeps name. */
+void weft__recording_creation_init(struct recording_creation *creation, const char *name);
+/* Keeps control. Asks the hosts when that is due, and never waits. The connection's callbacks continue it. */
+void weft__recording_creation_poll(struct recording_creation *creation, struct weft_control *control);
 /* Before the connection closes. It can be polled again with another. */
 void weft__recording_creation_close(struct recording_creation *creation);
-/* -WEFT_ETIMEDOUT, which names the hosts; -WEFT_ECONNREFUSED: the connection's member has no overlay to ask them. */
-int weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns);
+/* Returns once all hosts have confirmed the recording, or it has logged a warning. */
+void weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns);
+/* Gives the key from the member's copy, to be freed. -WEFT_ENOENT: the recording with that creation revision is not pending. */
+int weft__recording_pending_fetch(struct weft_control *control, const char *name, uint64_t created,
+				  struct weft_config_entry **out);
 
 /* Returns path. */
 static inline const char *recording_pending_path(const char *name, char path[VIEW_PATH_BYTES])

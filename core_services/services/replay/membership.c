@@ -8,7 +8,6 @@
 #include <weft_internal/upgrade.h>
 
 #define JOIN_NS (5 * REPLAY_SECOND_NS)
-#define PENDING_WARN_NS (3 * REPLAY_SECOND_NS)
 #define REVIEW_NS (REPLAY_SECOND_NS / 4)
 
 /* Returns 1 if this recorder was missing from the list. */
@@ -101,8 +100,8 @@ int weft__membership_open(struct recorder_membership *membership, const struct w
 		weft_log(WEFT_LOG_WARN, "fallback", "%s", weft_last_error());
 		rc = join(membership, 0, false, JOIN_NS);
 	}
-	membership->pending_warn_ns = replay_now() + PENDING_WARN_NS;
-	if (is_new) /* it has just read the store, so it waits even if its copy cannot be read now */
+	weft__recording_creation_init(&membership->creation, membership->name);
+	if (!is_new) /* a restart neither waits nor warns */
 		membership->creation.state = CREATION_PENDING;
 	if (is_new || (rc != -WEFT_ENOENT && rc != -WEFT_ETIMEDOUT))
 		return rc;
@@ -140,27 +139,6 @@ static bool is_entry_outdated(const struct recorder_membership *membership)
 	return is_outdated;
 }
 
-/* Without an overlay, no publisher counts this recorder. */
-bool weft__membership_is_pending(const struct recorder_membership *membership)
-{
-	const struct recording_creation *creation = &membership->creation;
-
-	return creation->state != CREATION_UNKNOWN && creation->state != CREATION_COMPLETE &&
-	       creation->error != -WEFT_ECONNREFUSED;
-}
-
-static void poll_creation(struct recorder_membership *membership)
-{
-	struct recording_creation *creation = &membership->creation;
-
-	weft__recording_creation_poll(creation, membership->control, membership->name);
-	if (creation->state == CREATION_COMPLETE || !*creation->obstacle || replay_now() < membership->pending_warn_ns)
-		return;
-	membership->pending_warn_ns = WEFT_NEVER;
-	weft_log(WEFT_LOG_ERROR, "recorder", "the recording %s is pending, because %s", membership->name,
-		 creation->obstacle);
-}
-
 int weft__membership_poll(struct recorder_membership *membership)
 {
 	struct weft_worker *worker = weft_control_worker(membership->control);
@@ -177,7 +155,7 @@ int weft__membership_poll(struct recorder_membership *membership)
 		if (is_entry_outdated(membership) && join(membership, 0, false, REVIEW_NS) < 0)
 			membership->review_ns = replay_now() + JOIN_NS;
 	}
-	poll_creation(membership);
+	weft__recording_creation_poll(&membership->creation, membership->control);
 	rc = weft__stored_config_read(membership->control, membership->name, membership->pattern, &membership->stored);
 	return rc == -WEFT_EVERSION ? rc : 0;
 }

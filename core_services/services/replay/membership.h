@@ -18,7 +18,6 @@ struct recorder_membership {
 	struct weft_control *control; /* NULL: the recorder has no named recording */
 	struct stored_config stored;
 	struct recording_creation creation;
-	uint64_t pending_warn_ns; /* when to log that the recording is pending */
 	char name[65], cluster[WEFT_NAME_MAX + 1], member[WEFT_NAME_MAX + 1];
 	enum { UNREGISTERED, REGISTERING, REGISTERED, REGISTRATION_DENIED } registration;
 	bool has_other_cluster, is_swapping;
@@ -34,11 +33,15 @@ int weft__membership_open(struct recorder_membership *membership, const struct w
 void weft__membership_close(struct recorder_membership *membership);
 /* Runs the connection's callbacks, and updates `stored`. It may replace `control`. -WEFT_EVERSION. */
 int weft__membership_poll(struct recorder_membership *membership);
-/* Whether the recorder may not report that it is ready, because some hosts may not know of the recording. */
-bool weft__membership_is_pending(const struct recorder_membership *membership);
 /* Adds the saved recorders that a restored store lacks, since they may have messages. False: `stored` does not have them yet. */
 bool weft__membership_relist(struct recorder_membership *membership, const struct replica_config *saved);
 /* Tries a weft__stored_config_swap of `stored`. A later poll shows the result. */
 void weft__membership_propose(struct recorder_membership *membership, const struct replica_view *view);
+
+/* Whether the recorder may not report yet that it is ready, because hosts are about to confirm the recording. */
+static inline bool membership_awaits_hosts(const struct recorder_membership *membership)
+{
+	return membership->control && membership->creation.state == CREATION_WAITING;
+}
 
 #endif

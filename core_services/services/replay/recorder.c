@@ -259,7 +259,7 @@ int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns)
 
 bool weft_recorder_is_ready(const struct weft_recorder *recorder)
 {
-	if (weft__membership_is_pending(&recorder->membership))
+	if (membership_awaits_hosts(&recorder->membership))
 		return false;
 	return recorder->state.form == LOG_REPLICATED ? recorder->driver.is_ready
 						      : recorder->peers.state != PEERS_STARTING;

@@ -244,7 +244,9 @@ int weft_recording_set(struct weft_control *control, const char *name, const cha
 	const struct recording_change change = {name, pattern, copies, .may_create = true, .sets_copies = true};
 	int rc = weft__replay_check_pattern(pattern) ?: weft__recording_change(control, &change, deadline_ns);
 
-	return rc ?: weft__recording_creation_wait(control, name, deadline_ns);
+	if (rc == 0)
+		weft__recording_creation_wait(control, name, deadline_ns);
+	return rc;
 }
 
 int weft_recording_forget(struct weft_control *control, const char *name, uint64_t recorder, uint64_t deadline_ns)
@@ -284,6 +286,29 @@ static bool is_unregistered(struct weft_control *control, uint64_t recorder)
 	return weft_registry_count(control, name, &any, &count) == 0 && count == 0;
 }
 
+/* Adds the unconfirmed hosts, and calls back. */
+static int report_recording(const struct recording_listing *listing, struct weft_recording_info *info, uint64_t created)
+{
+	struct weft_config_entry *pending = NULL;
+	const char **hosts = NULL;
+	int rc;
+
+	if (weft__recording_pending_fetch(listing->control, info->name, created, &pending) == 0 &&
+	    pending->value.type == WEFT_VALUE_LIST) {
+		while (weft_value_at(&pending->value, info->unconfirmed_count).type == WEFT_VALUE_STRING)
+			info->unconfirmed_count++;
+		hosts = calloc(info->unconfirmed_count + 1, sizeof *hosts);
+		for (unsigned int i = 0; hosts && i < info->unconfirmed_count; i++)
+			hosts[i] = weft_value_at(&pending->value, i).string;
+	}
+	info->unconfirmed_hosts = hosts;
+	rc = info->unconfirmed_count && !hosts ? weft_set_error(WEFT_ENOMEM, "no memory for the list of hosts")
+					       : listing->each(info, listing->user);
+	free(hosts);
+	free(pending);
+	return rc;
+}
+
 static int list_recording(const struct weft_config_entry *entry, void *user)
 {
 	const struct recording_listing *listing = user;
@@ -300,7 +325,7 @@ static int list_recording(const struct weft_config_entry *entry, void *user)
 		info.is_down[i] = info.is_down[i] && is_unregistered(listing->control, info.recorders[i]);
 		info.is_behind[i] = view->identity.id && !replica_is_listed(view->in_sync, info.recorders[i]);
 	}
-	return listing->each(&info, listing->user);
+	return report_recording(listing, &info, entry->created);
 }
 
 int weft_recording_list(struct weft_control *control, uint64_t deadline_ns, weft_recording_fn *each, void *user)

@@ -408,8 +408,7 @@ static uint64_t next_wake(const struct weft_recorder *recorder)
 	if (recorder->membership.is_swapping || driver->is_sending ||
 	    (driver->read == READ_SYNCING && !recorder->source.is_behind))
 		return replay_now() + POLL_NS;
-	expects_change |= weft__membership_is_pending(&recorder->membership) &&
-			  recorder->membership.pending_warn_ns != WEFT_NEVER;
+	expects_change |= membership_awaits_hosts(&recorder->membership);
 	return expects_change ? replay_now() + ELECTION_POLL_NS : replica->heartbeat_ns;
 }
 
