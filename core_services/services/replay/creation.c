@@ -54,9 +54,10 @@ static void save(struct recording_creation *creation, uint64_t deadline_ns)
 	if (count_hosts(creation->hosts))
 		op = (struct weft_config_op){WEFT_CONFIG_SET, creation->path, .value = *creation->hosts};
 	creation->is_save_due = false;
+	creation->save_ns = replay_now() + QUERY_NS;
 	/* After a failure, the next query finds the key outdated again. */
 	(void)(deadline_ns ? weft_config_commit(creation->control, &txn, deadline_ns, NULL)
-			   : weft_config_commit_async(creation->control, &txn, replay_now() + QUERY_NS, NULL, NULL));
+			   : weft_config_commit_async(creation->control, &txn, creation->save_ns, NULL, NULL));
 }
 
 static bool is_unconfirmed(const struct weft_value *stored, const char *host)

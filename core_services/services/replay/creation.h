@@ -21,6 +21,7 @@ struct recording_creation {
 	bool is_querying, is_save_due;
 	uint64_t wait_ns;              /* when the wait ends */
 	uint64_t query_ns, backoff_ns; /* when the next query begins, and the pause before it */
+	uint64_t save_ns;              /* the deadline of the last change of the key */
 	char path[VIEW_PATH_BYTES], request[2048];
 	char error[200]; /* of the last query that failed, or "" */
 };
@@ -36,6 +37,12 @@ void weft__recording_creation_wait(struct weft_control *control, const char *nam
 /* Gives the key from the member's copy, to be freed. -WEFT_ENOENT: the recording with that creation revision is not pending. */
 int weft__recording_pending_fetch(struct weft_control *control, const char *name, uint64_t created,
 				  struct weft_config_entry **out);
+
+/* Whether a request is in flight, for which the connection needs frequent polls. */
+static inline bool recording_creation_is_busy(const struct recording_creation *creation)
+{
+	return creation->is_querying || (creation->state == CREATION_PENDING && replay_now() < creation->save_ns);
+}
 
 /* Returns path. */
 static inline const char *recording_pending_path(const char *name, char path[VIEW_PATH_BYTES])

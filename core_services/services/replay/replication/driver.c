@@ -406,6 +406,7 @@ static uint64_t next_wake(const struct weft_recorder *recorder)
 	if (recorder->has_more || (recorder->batch.records.len_bytes && may_append(recorder)))
 		return 0;
 	if (recorder->membership.is_swapping || driver->is_sending ||
+	    recording_creation_is_busy(&recorder->membership.creation) ||
 	    (driver->read == READ_SYNCING && !recorder->source.is_behind))
 		return replay_now() + POLL_NS;
 	expects_change |= membership_awaits_hosts(&recorder->membership);
