@@ -67,9 +67,11 @@ def test_a_host_is_named_until_it_confirms_or_leaves(cluster):
     eventually(lambda: not unconfirmed(first))
 
 
-def test_a_host_without_an_overlay_neither_asks_nor_is_asked(cluster):
-    first, second = cluster.up(2, "--grace", "2s", voters=1)
+def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
+    first, second = cluster.up(2, voters=1)
     cluster.restart(second, "--overlay", "off", "--enrollment=")
     second.await_cluster()
     assert "runs no overlay" in second.run(*CREATE).stderr
-    eventually(lambda: first.run(*CREATE).stderr == "")  # once it counts as gone
+    join(first)
+    store(first, "t.a", "1\n")
+    assert drain(first) == "1\n"
