@@ -64,11 +64,18 @@ enum rank { CONTROL, CHUNK, MESSAGES };
 /* Other machines may have taken what was left: so many of a machine's go beyond its share. */
 static const unsigned int extra_of[] = {[CONTROL] = 8, [CHUNK] = 4, [MESSAGES] = 0};
 
+/* A path's own slots count for more, or it could keep its host's whole share from the other paths there. */
+static unsigned int slots_to_leave(enum rank rank, unsigned int host_has, unsigned int path_has)
+{
+	return (2 * host_has + path_has) * rank / 16;
+}
+
 static bool has_slot(const struct weft__path *path, enum rank rank, bool *extra)
 {
 	const struct weft__path_source *source = path->source;
+	unsigned int left = slots_to_leave(rank, source->has[WEFT__TABLE_UNITS], path->units.count);
 
-	*extra = !weft__share_leaves(path, WEFT__TABLE_UNITS, source->has[WEFT__TABLE_UNITS] * rank / 8) &&
+	*extra = !weft__share_leaves(path, WEFT__TABLE_UNITS, left) &&
 		 !weft__share_is_assured(path, WEFT__TABLE_UNITS, path->units.count);
 	if (path->units.count + rank * WEFT__PATH_UNITS_RESERVED >=
 	    (rank == MESSAGES ? weft__flight_max_units(&path->flight) : weft__flight_peak_units(&path->flight)))
@@ -227,7 +234,7 @@ bool weft__units_fit(const struct weft__path *path, unsigned int count)
 	unsigned int used = weft__path_port(path)->shares.used[WEFT__TABLE_UNITS] + count;
 
 	return path->units.count + count + CHUNK * WEFT__PATH_UNITS_RESERVED < weft__flight_peak_units(&path->flight) &&
-	       has + has * CHUNK / 8 + used < WEFT__PORT_UNITS;
+	       has + slots_to_leave(CHUNK, has, path->units.count + count) + used < WEFT__PORT_UNITS;
 }
 
 void weft__unit_mark_data(struct weft__unit *unit)

@@ -127,6 +127,11 @@ def test_every_case_fills_the_link(case):
     check(case)
 
 
+def test_two_paths_with_one_share_of_the_slots_both_send():
+    seed = 7002  # with which two pairs of hosts have the same hash
+    assert simulate("channel", "out", 100, 100, 100, 1500, KIB, 4096, 0, 0, seed)["slowest"] >= 0.5
+
+
 @pytest.mark.parametrize("situation", SITUATIONS)
 def test_a_loaded_network_with_one_driver(situation):
     check_situation(situation, random.Random(f"{SEED} {situation}").choice(DRIVERS))
