@@ -8,6 +8,7 @@
 #include "path/receive/spill.h"
 
 #include <string.h>
+#include <sys/param.h>
 #include <weft/assert.h>
 #include <weft/errors.h>
 #include <weft_internal/probe.h>
@@ -20,6 +21,7 @@
  * messages it keeps its place, since all that follows waits for it.
  */
 #define REFUSED_LOSSES 4u
+#define FIRST_SLOTS 1024u
 /* A handle, from its lowest bits: slot, index in the burst, generation. */
 #define HANDLE_SLOT_BITS 16u
 #define HANDLE_BURST_BITS 6u
@@ -64,10 +66,13 @@ enum rank { CONTROL, CHUNK, MESSAGES };
 /* Other machines may have taken what was left: so many of a machine's go beyond its share. */
 static const unsigned int extra_of[] = {[CONTROL] = 8, [CHUNK] = 4, [MESSAGES] = 0};
 
-/* A path's own slots count for more, or it could keep its host's whole share from the other paths there. */
+/*
+ * A path's first slots count for more, or it could keep its host's whole share from the other paths there. Later ones do not, since
+ * a fast path needs nearly all of that share.
+ */
 static unsigned int slots_to_leave(enum rank rank, unsigned int host_has, unsigned int path_has)
 {
-	return (2 * host_has + path_has) * rank / 16;
+	return (2 * host_has + MIN(path_has, FIRST_SLOTS)) * rank / 16;
 }
 
 static bool has_slot(const struct weft__path *path, enum rank rank, bool *extra)
