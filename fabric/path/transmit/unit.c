@@ -66,10 +66,7 @@ enum rank { CONTROL, CHUNK, MESSAGES };
 /* Other machines may have taken what was left: so many of a machine's go beyond its share. */
 static const unsigned int extra_of[] = {[CONTROL] = 8, [CHUNK] = 4, [MESSAGES] = 0};
 
-/*
- * A path's first slots count for more, or it could keep its host's whole share from the other paths there. Later ones do not, since
- * a fast path needs nearly all of that share.
- */
+/* A path's first slots count for more, or it could starve its host's other paths. A fast path needs the later ones. */
 static unsigned int slots_to_leave(enum rank rank, unsigned int host_has, unsigned int path_has)
 {
 	return (2 * host_has + MIN(path_has, FIRST_SLOTS)) * rank / 16;
