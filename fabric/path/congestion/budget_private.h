@@ -24,7 +24,8 @@ static inline uint64_t capacity_of(const struct weft__path *path)
 {
 	const struct weft_net_driver *driver = path->net->driver;
 
-	if (!driver->rx_capacity_bytes || weft__rtt_is_long(&path->recovery))
+	if (!driver->rx_capacity_bytes || weft__rtt_is_long(&path->recovery) ||
+	    weft__rtt_has_become_long(&path->recovery))
 		return UNLIMITED;
 	return driver->rx_capacity_bytes(path->net) ?: UNLIMITED;
 }

@@ -88,6 +88,11 @@ bool weft__rtt_is_long(const struct weft__recovery *recovery)
 	       recovery->min_rtt_ns >= (recovery->long_samples < LONG_SAMPLES ? SURELY_LONG_NS : WEFT__LONG_RTT_NS);
 }
 
+bool weft__rtt_has_become_long(const struct weft__recovery *recovery)
+{
+	return recovery->queue.least_ns >= SURELY_LONG_NS;
+}
+
 /* A burst has one timestamp, and the peer's kernel takes about as long for it as the sender. */
 uint64_t weft__rtt_jitter_ns(const struct weft__recovery *recovery)
 {

@@ -32,6 +32,8 @@ void weft__rtt_sample(struct weft__recovery *recovery, uint64_t now_ns, const st
 		      const struct weft__ack *ack);
 /* Whether the RTT is at least WEFT__LONG_RTT_NS, and not just because the hosts are busy. */
 bool weft__rtt_is_long(const struct weft__recovery *recovery);
+/* Whether all recent samples are very long, without the host delay. After a change of route, min_rtt takes a while to expire. */
+bool weft__rtt_has_become_long(const struct weft__recovery *recovery);
 /* The delay that hosts can add without its being measured as host delay. Less is no sign of a queue or of a loss. */
 uint64_t weft__rtt_jitter_ns(const struct weft__recovery *recovery);
 /* RACK's reordering window (RFC 8985) grows when an overtaken packet has arrived after all, and shrinks with each congestion event. */

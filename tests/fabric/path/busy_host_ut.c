@@ -205,6 +205,19 @@ static void a_flow_that_backs_off_still_counts_until_it_has_gone(void)
 	CU_ASSERT_TRUE(weft__queue_is_standing(&gone));
 }
 
+static void a_longer_route_shows_soon_and_a_slow_host_does_not(void)
+{
+	for (uint64_t host_ns = 0; host_ns <= 60 * MS; host_ns += 60 * MS) {
+		struct weft__recovery recovery = {.min_rtt_ns = 100 * US};
+
+		weft__queue_sample(&recovery, 0, 0, 60 * MS, host_ns);
+		CU_ASSERT_FALSE(weft__rtt_has_become_long(&recovery));
+		for (uint64_t number = 1; number < 64; number++)
+			weft__queue_sample(&recovery, 0, number, 60 * MS, host_ns);
+		CU_ASSERT_EQUAL(weft__rtt_has_become_long(&recovery), host_ns == 0);
+	}
+}
+
 static void paths_do_not_take_each_other_for_cross_traffic(void)
 {
 	uint64_t queued_bytes;
@@ -266,6 +279,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_latecomer_to_a_full_buffer_catches_up),
 		SUITE_CASE(only_a_path_that_is_behind_a_few_flows_backs_off_gently),
 		SUITE_CASE(a_flow_that_backs_off_still_counts_until_it_has_gone),
+		SUITE_CASE(a_longer_route_shows_soon_and_a_slow_host_does_not),
 		SUITE_CASE(paths_do_not_take_each_other_for_cross_traffic),
 		SUITE_CASE(heartbeats_do_not_throttle_bulk),
 		SUITE_CASE(heartbeats_throttle_bulk_that_delays_them_on_a_slow_link),
