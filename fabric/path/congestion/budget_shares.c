@@ -180,7 +180,18 @@ bool weft__budget_is_capped(const struct weft__path *path)
 	return capacity_of(path) < weft__path_port(path)->budget.bytes;
 }
 
-/* A sender that its congestion window holds back would tie up budget that others could use. */
+/* Nearly all of the budget is granted, and yet the network shows neither a queue nor a loss. */
+static bool has_unused_grants(const struct weft__path_port *port)
+{
+	return weft__budget_is_short(port, port->budget.bytes / 8) &&
+	       port->budget.queue_bytes < WEFT__UNSCHEDULED_BYTES && !port->budget.round_lost &&
+	       !port->budget.was_lossy;
+}
+
+/*
+ * A sender that its congestion window holds back would tie up budget that others could use. It keeps what it has sent in two
+ * round trips, or in one while such grants idle the link.
+ */
 void weft__budget_sample_rate(struct weft__path *path)
 {
 	struct weft__path_budget *budget = &path->budget;
@@ -190,7 +201,8 @@ void weft__budget_sample_rate(struct weft__path *path)
 	if (span_ns <= 2 * path->recovery.smoothed_rtt_ns)
 		return;
 	if (is_contended(path) && bytes < budget->proven_bytes)
-		budget->proven_bytes = MAX(bytes, WEFT__UNSCHEDULED_BYTES);
+		budget->proven_bytes = MAX(has_unused_grants(weft__path_port(path)) ? bytes / 2 : bytes,
+					   WEFT__UNSCHEDULED_BYTES);
 	budget->rate_from_ns += span_ns;
 	budget->rate_from_bytes += bytes;
 }

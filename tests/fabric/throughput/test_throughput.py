@@ -132,6 +132,11 @@ def test_two_paths_with_one_share_of_the_slots_both_send():
     assert simulate("channel", "out", 100, 100, 100, 1500, KIB, 4096, 0, 0, seed)["slowest"] >= 0.5
 
 
+def test_senders_with_small_congestion_windows_leave_grants_to_others():
+    seed = 2  # with which many senders begin their second message together
+    assert simulate("channel", "in", 100, 400, 100, 1500, MIB, 4096, 0, 0, seed)["gbits"] >= 320
+
+
 @pytest.mark.parametrize("situation", SITUATIONS)
 def test_a_loaded_network_with_one_driver(situation):
     check_situation(situation, random.Random(f"{SEED} {situation}").choice(DRIVERS))
