@@ -289,6 +289,14 @@ unsigned int weft__sender_outstanding(const struct weft_sender *sender)
 	return sender->requests_out;
 }
 
+bool weft__sender_has_pending(const struct weft_sender *sender)
+{
+	for (unsigned int i = 0; i < sender->lane_count; i++)
+		if (weft__lane_queued_bytes(&sender->lanes[i]) || !weft_list_empty(&sender->lanes[i].unacked))
+			return true;
+	return sender->requests_out;
+}
+
 bool weft__sender_reopen(struct weft_sender *sender)
 {
 	if (sender->parked)

@@ -88,9 +88,8 @@ enum weft__readiness weft__sender_readiness(const struct weft_sender *sender)
 {
 	const struct weft_channel_opts *opts = &sender->endpoint->channel->opts;
 
-	/* A link that is reopening counts only if a request waits for it already. */
 	if (sender->status < 0 && !(sender->parked && sender->unsent) && weft_sender_status(sender) < 0)
-		return WEFT__SENDER_DOWN;
+		return sender->parked ? WEFT__SENDER_REOPENS : WEFT__SENDER_DOWN;
 	if (sender->requests_out == opts->request_window || !sender->context->ops.free_count)
 		return WEFT__SENDER_FULL;
 	if (sender->unsent)

@@ -70,7 +70,7 @@ WEFT_API int weft_route_wait(struct weft_route *route, uint64_t deadline_ns);
 
 /*
  * Picks an instance, for any call of weft/send.h. The sender is borrowed until the caller returns to the worker or
- * polls it. Its requests still get their replies if the instance drains. token may be NULL.
+ * polls it. What it has accepted still completes if the instance drains or reports too much load. token may be NULL.
  * Errors: -WEFT_ENOENT (no instance matches), -WEFT_EAGAIN (none is connected; the last
  * error says why); -WEFT_ESTALE (see refuse_stale) unless the filter allows it. Thread: owner.
  */

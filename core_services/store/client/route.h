@@ -29,6 +29,7 @@ struct target {
 	bool retired;           /* it gets nothing new, and is freed when nothing is outstanding */
 	bool unconfirmed;       /* not told again since the watch began anew */
 	bool is_draining;       /* but in use, until another instance is connected */
+	bool is_live;           /* it was retired although it still answers */
 	bool chosen;
 	bool is_unique;
 	uint64_t rank; /* the lowest are chosen */
@@ -140,8 +141,8 @@ void weft__route_check_fallbacks(struct weft_route *route);
 void weft__target_open_workers(struct target *target);
 /* Closes its senders to all workers. */
 void weft__target_close(struct target *target);
-/* Whether its senders await replies, also to requests that the program has made after weft_route_pick. */
-bool weft__target_has_requests(const struct target *target);
+/* Whether its senders have requests or messages pending, also those that the program has sent after weft_route_pick. */
+bool weft__target_has_pending(const struct target *target);
 bool weft__target_is_connecting_workers(const struct target *target);
 /* Whether weft_route_wait should wait for more of its workers. */
 bool weft__target_awaits_workers(const struct target *target);

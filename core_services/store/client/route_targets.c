@@ -161,6 +161,7 @@ static void update(struct weft_route *route, const struct weft_instance *instanc
 	if (target) {
 		target->retired = true;
 		target->is_draining |= (instance->conditions & WEFT_DRAINING) != 0;
+		target->is_live = !is_wanted && !target->removed_ns && !(instance->conditions & WEFT_UNHEALTHY);
 		route_review_soon(route);
 	}
 	if (is_wanted)
@@ -176,7 +177,7 @@ static void suspect(struct weft_route *route, uint64_t token)
 		if (target->seat.token != token)
 			continue;
 		target->removed_ns = weft_worker_now(route->worker);
-		if (!target->sender || !weft__target_has_requests(target))
+		if (!target->sender || !weft__target_has_pending(target))
 			continue;
 		weft__sender_suspect_peer(target->sender);
 		for (unsigned int i = 1; i < target->worker_count; i++)
@@ -272,12 +273,12 @@ static void choose(struct weft_route *route)
 	}
 }
 
-/* Whether the instance may still answer the requests that the program has made after weft_route_pick. */
-static bool awaits_picked_requests(const struct target *target)
+/* Whether the instance may still take and answer what the program has sent after weft_route_pick. */
+static bool awaits_picked_sends(const struct target *target)
 {
 	if (target->removed_ns && weft_worker_now(target->route->worker) - target->removed_ns >= LAST_REPLIES_NS)
 		return false;
-	return (target->is_draining || !target->retired) && weft__target_has_requests(target);
+	return (target->is_draining || target->is_live || !target->retired) && weft__target_has_pending(target);
 }
 
 void weft__route_dismiss_others(struct weft_route *route)
@@ -291,7 +292,7 @@ void weft__route_dismiss_others(struct weft_route *route)
 		}
 		if (target->chosen || target->outstanding)
 			continue;
-		if (awaits_picked_requests(target)) {
+		if (awaits_picked_sends(target)) {
 			weft__route_check_soon(route); /* it does not hear when they end */
 			continue;
 		}

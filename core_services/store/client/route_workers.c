@@ -42,10 +42,10 @@ void weft__target_close(struct target *target)
 	weft_sender_close(&target->sender);
 }
 
-bool weft__target_has_requests(const struct target *target)
+bool weft__target_has_pending(const struct target *target)
 {
 	for (unsigned int i = 0; i < (target->worker_count ?: 1); i++)
-		if (sender_at(target, i) && weft__sender_outstanding(sender_at(target, i)))
+		if (sender_at(target, i) && weft__sender_has_pending(sender_at(target, i)))
 			return true;
 	return false;
 }

@@ -10,9 +10,10 @@
 /* What weft__request_or_queue would do, from worst to best. */
 enum weft__readiness {
 	WEFT__SENDER_DOWN,
-	WEFT__SENDER_FULL,   /* it returns -WEFT_EAGAIN */
-	WEFT__SENDER_QUEUES, /* the request waits behind others, or for credit */
-	WEFT__SENDER_SENDS,  /* at once, or as soon as an idle link has reopened */
+	WEFT__SENDER_REOPENS, /* the request waits for an idle link that has not answered yet */
+	WEFT__SENDER_FULL,    /* it returns -WEFT_EAGAIN */
+	WEFT__SENDER_QUEUES,  /* the request waits behind others, or for credit */
+	WEFT__SENDER_SENDS,   /* at once, or as soon as an idle link has reopened */
 };
 
 /* Thread: owner. */
@@ -39,6 +40,8 @@ WEFT_API int weft__sender_open_as(struct weft_worker *worker, struct weft_channe
 WEFT_API unsigned int weft__sender_peer_workers(const struct weft_sender *sender);
 /* Its requests in flight. Thread: owner. */
 WEFT_API unsigned int weft__sender_outstanding(const struct weft_sender *sender);
+/* Whether closing it would fail a request, drop a message or end the wait for a delivery. Thread: owner. */
+WEFT_API bool weft__sender_has_pending(const struct weft_sender *sender);
 /* Begins to reopen an idle link. Returns whether the link is open. Thread: owner. */
 WEFT_API bool weft__sender_reopen(struct weft_sender *sender);
 /* A trusted source says that the peer may have exited. The link ends as soon as the peer's host confirms that. Thread: owner. */
@@ -58,6 +61,8 @@ struct weft__channel_activity {
 /* The counts of other threads' workers may be slightly old. Thread: any. */
 WEFT_API struct weft__channel_activity weft__channel_activity(struct weft_channel *channel, uint8_t drain_key);
 
+/* The name that the worker was attached with, or "". Thread: any. */
+WEFT_API const char *weft__worker_attached_name(struct weft_worker *worker);
 /* The node's runner, for work items that are too slow for a worker. Thread: any. */
 WEFT_API struct weft_worker *weft__node_runner(struct weft_node *node);
 
