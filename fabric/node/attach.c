@@ -13,6 +13,7 @@
 #include <string.h>
 #include <weft/opts.h>
 #include <weft/topology.h>
+#include <weft_internal/requests.h>
 
 struct attach {
 	struct weft_node *node;
@@ -247,4 +248,9 @@ void weft_detach(struct weft_node *node, struct weft_worker **worker)
 	pthread_mutex_lock(&node->core.lock);
 	node->leaving &= ~leaving;
 	pthread_mutex_unlock(&node->core.lock);
+}
+
+const char *weft__worker_attached_name(struct weft_worker *worker)
+{
+	return weft__context_of(worker)->name;
 }

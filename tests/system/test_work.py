@@ -184,6 +184,41 @@ def test_a_handle_serves_its_own_tasks_and_releases_them_at_close(member, progra
     assert user.stop() == 0
 
 
+def test_fast_tasks_reach_a_handle_on_an_attached_worker(member, program):
+    member.start(program("task_workers"), 1)
+    work(member, "submit", "x", "--fast")
+
+
+@pytest.mark.full
+def test_fast_tasks_find_the_capable_worker_among_more_than_a_route_uses(member, program):
+    member.start(program("task_workers"), 128)
+    serve(member, "a", "--capabilities", "gpu", "--lease", "60s")
+    eventually(lambda: len(status(member)["workers"]) == 129)
+    for _ in range(10):  # each submitter uses another half of the workers
+        work(member, "submit", "x", "--fast", "--capabilities", ",gpu")
+
+
+def test_one_submitter_mixes_tasks_that_need_different_capabilities(member, program):
+    held = hold(member, "slow")
+    serve(member, "slow", "--capabilities", "slow", "--lease", "60s")
+    serve(member, "quick", "--capabilities", ",".join(f"c{i}" for i in range(20)), "--lease", "60s")
+    submitter = member.start(program("task_submitter"), "slow", "slow", *(f"c{i}" for i in range(20)), "")
+    eventually(lambda: sum(name == "quick" for name, _, _ in log(member)) >= 20)
+    held.unlink()
+    assert submitter.wait() == 0 and len(log(member)) == 23
+
+
+@KINDS
+def test_a_backlog_does_not_starve_another_submitter(member, kind):
+    serve(member, "a", "--lease", "60s", script="sleep 0.2")
+    submit_in_background(member, range(1000), *kind)
+    eventually(lambda: len(log(member)) >= 2)
+    work(member, "submit", "other", "--fast")
+    if kind:
+        work(member, "submit", "durable")
+        await_empty(member)
+
+
 def test_the_example(member):
     worker = member.start(BUILD / "apps/examples/squares")
     member.run(BUILD / "apps/examples/squares", 20)

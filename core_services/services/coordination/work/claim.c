@@ -178,6 +178,7 @@ static void take(struct task_server *server, struct stored_task *task)
 	/* By then the watch has usually shown who won. If not, a second claim only conflicts. */
 	task->due_ns = weft_worker_now(server->queue->worker) + TASK_RETRY_NS;
 	slot->revision = task->revision;
+	server->has_claimed_last = true;
 	if (rc == 0 && is_spent(&slot->copy.record)) { /* the worker of its last attempt was lost */
 		slot->has_failed = true;
 		snprintf(slot->error, sizeof slot->error, "%s", slot->copy.record.task.error);
@@ -225,6 +226,11 @@ void weft__task_claim_next(struct weft_timer *timer, void *user)
 
 		if (server->busy == server->opts.slots || now_ns < server->paused_until_ns)
 			return;
+		/* Durable and fast tasks take turns. */
+		if (server->has_claimed_last && now_ns < weft__task_reserved_until_ns(server)) {
+			next_ns = weft__task_reserved_until_ns(server);
+			break;
+		}
 		if (task->is_claimed || !task->is_readable)
 			continue;
 		if (task->due_ns <= now_ns && !task->is_scheduled)

@@ -4,22 +4,25 @@
  */
 #include "coordination/work/submit.h"
 
+#include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #define TICK_NS (10 * TASK_MS)         /* how often tasks that could not be sent are tried again */
 #define LOST_PAUSE_NS (2000 * TASK_MS) /* so that a retry goes elsewhere than to the worker that did not answer */
 #define SKIPS_MAX 4                    /* between ticks, so that tasks which cannot be sent cost little */
+#define ROUTES_KEPT 16u                /* beyond these, a route closes with its last task */
 
 enum offer { OFFER_SENT, OFFER_SKIPPED, OFFER_ALL_BUSY };
 
 static void on_reply(struct weft_rx *reply, int status, void *user);
 
-/* A new worker replaces the idle one that was seen longest ago, and gets one task until it has told its slots. */
+/* Beyond what the routes can use, a new worker replaces the idle one seen longest ago. It gets one task until it has told its slots. */
 static struct task_target *target_of(struct task_submitter *submitter, uint64_t token, uint64_t now_ns)
 {
 	struct task_target *oldest = NULL;
 
-	for (struct task_target *at = submitter->targets; at < submitter->targets + WEFT_ROUTE_SENDERS_MAX; at++) {
+	for (struct task_target *at = submitter->targets; at < submitter->targets + submitter->target_count; at++) {
 		if (at->token == token) {
 			at->seen_ns = now_ns;
 			return at;
@@ -27,6 +30,8 @@ static struct task_target *target_of(struct task_submitter *submitter, uint64_t 
 		if (!at->outstanding && (!oldest || at->seen_ns < oldest->seen_ns))
 			oldest = at;
 	}
+	if (submitter->target_count < MIN(submitter->route_count * WEFT_ROUTE_SENDERS_MAX, TASK_TARGETS_MAX))
+		oldest = &submitter->targets[submitter->target_count++];
 	if (oldest)
 		*oldest = (struct task_target){.token = token, .seen_ns = now_ns, .slots = 1};
 	return oldest;
@@ -34,7 +39,7 @@ static struct task_target *target_of(struct task_submitter *submitter, uint64_t 
 
 static uint64_t bit_of(const struct task_submitter *submitter, const struct task_target *target)
 {
-	return UINT64_C(1) << (target - submitter->targets);
+	return UINT64_C(1) << (target - submitter->targets) % 64;
 }
 
 static bool send_to(struct submission *submission, struct task_target *target, struct weft_sender *sender)
@@ -74,7 +79,7 @@ static enum offer offer(struct submission *submission, uint64_t now_ns)
 		struct task_target *target;
 		bool is_free;
 
-		if (weft_route_pick(submitter->route, &sender, &token) < 0 || token == first)
+		if (weft_route_pick(submission->route->route, &sender, &token) < 0 || token == first)
 			break;
 		first = first ?: token;
 		target = target_of(submitter, token, now_ns);
@@ -82,13 +87,12 @@ static enum offer offer(struct submission *submission, uint64_t now_ns)
 			continue;
 		is_free = target->outstanding < target->slots && now_ns >= target->paused_until_ns;
 		has_room |= is_free;
-		if ((submission->declined & bit_of(submitter, target)) ||
-		    (target->has_declined &&
-		     !weft__task_capable(target->capabilities, submission->copy.record.task.capabilities)))
-			continue;
-		if (is_free && send_to(submission, target, sender))
+		if (is_free && !(submission->declined & bit_of(submitter, target)) &&
+		    send_to(submission, target, sender))
 			return OFFER_SENT;
 	}
+	/* Tasks that need other capabilities may find a free worker. */
+	has_room |= *submission->route->capabilities && submission->route->task_count < submitter->pending;
 	return has_room ? OFFER_SKIPPED : OFFER_ALL_BUSY;
 }
 
@@ -203,8 +207,6 @@ static void take_reply(struct submission *submission, const uint8_t *reply, size
 		target->paused_until_ns = weft_worker_now(submitter->queue->worker) + TICK_NS;
 		break;
 	case TASK_DECLINED:
-		weft__task_copy_text(target->capabilities, text, len_bytes - TASK_REPLY_BYTES);
-		target->has_declined = true;
 		submission->declined |= bit_of(submitter, target);
 		break;
 	default:
@@ -256,17 +258,86 @@ void weft__task_dispatch(struct submission *submission)
 	pump(submitter, 1);
 }
 
-int weft__task_dispatch_open(struct task_submitter *submitter)
+/* ---- routes ---- */
+
+static struct task_route *route_at(struct weft_list *link)
+{
+	return WEFT_CONTAINER_OF(link, struct task_route, link);
+}
+
+static int open_route(struct task_submitter *submitter, const char *capabilities, struct task_route **out)
 {
 	struct weft_task_queue *queue = submitter->queue;
+	struct task_route *route = calloc(1, sizeof *route);
+	char filter[sizeof route->capabilities], *end = filter;
 	struct weft_route_opts opts;
+	int rc;
 
+	if (!route)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a route to the workers of queue %s", queue->name);
+	snprintf(route->capabilities, sizeof route->capabilities, "%s", capabilities);
+	for (const char *at = route->capabilities; *at; at++) /* no instance matches an empty word */
+		if (*at != ',' || (end > filter && end[-1] != ','))
+			*end++ = *at;
+	*end = 0;
 	weft_route_opts_init(&opts, sizeof opts);
 	opts.policy = WEFT_PICK_ROUND_ROBIN;
+	opts.filter.capabilities = filter;
 	opts.filter.allow_stale = true; /* fast tasks need no leader */
 	opts.requests_max = 1;          /* only its senders are used */
 	opts.on_ready = on_ready;
 	opts.user = submitter;
+	rc = weft_route_open(queue->control, queue->channel, queue->workers, &opts, &route->route);
+	if (rc < 0) {
+		free(route);
+		return rc;
+	}
+	weft_list_push_back(&submitter->routes, &route->link);
+	submitter->route_count++;
+	*out = route;
+	return 0;
+}
+
+static void close_route(struct task_submitter *submitter, struct task_route *route)
+{
+	weft_route_close(&route->route);
+	weft_list_remove(&route->link);
+	submitter->route_count--;
+	free(route);
+}
+
+int weft__task_route_get(struct submission *submission)
+{
+	const char *capabilities = submission->copy.record.task.capabilities;
+	struct task_route *route = NULL;
+	int rc;
+
+	WEFT_LIST_FOR_EACH(at, &submission->submitter->routes)
+		if (strcmp(route_at(at)->capabilities, capabilities) == 0)
+			route = route_at(at);
+	if (!route && (rc = open_route(submission->submitter, capabilities, &route)) < 0)
+		return rc;
+	route->task_count++;
+	submission->route = route;
+	return 0;
+}
+
+void weft__task_route_put(struct submission *submission)
+{
+	if (!--submission->route->task_count && submission->submitter->route_count > ROUTES_KEPT)
+		close_route(submission->submitter, submission->route);
+	submission->route = NULL;
+}
+
+void weft__task_dispatch_open(struct task_submitter *submitter)
+{
+	weft_list_init(&submitter->routes);
 	weft_timer_init(&submitter->tick, on_tick, submitter);
-	return weft_route_open(queue->control, queue->channel, queue->workers, &opts, &submitter->route);
+}
+
+void weft__task_submitter_stop(struct task_submitter *submitter)
+{
+	weft_timer_cancel(submitter->queue->worker, &submitter->tick);
+	WEFT_LIST_FOR_EACH(at, &submitter->routes)
+		close_route(submitter, route_at(at));
 }

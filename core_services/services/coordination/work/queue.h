@@ -136,7 +136,7 @@ void weft__task_backlog_close(struct weft_task_queue *queue);
 bool weft__task_parse_path(const char *path, uint64_t *id, bool *is_claim);
 int weft__task_decode_stored(const struct weft_value *value, uint64_t id, struct task_record *out);
 
-/* submit.c and serve.c. Each part is stopped at close, and freed after the last callback. */
+/* dispatch.c, submit.c and serve.c. Each part is stopped at close, and freed after the last callback. */
 void weft__task_submitter_stop(struct task_submitter *submitter);
 void weft__task_submitter_free(struct task_submitter *submitter);
 void weft__task_server_stop(struct task_server *server);

@@ -8,6 +8,10 @@
 #include <string.h>
 #include <weft/assert.h>
 #include <weft/opts.h>
+#include <weft_internal/requests.h>
+
+#define STARVED_NS (100 * TASK_MS) /* of refusals, before a slot is reserved: it stays idle until the next poll */
+#define POLL_GAP_NS (50 * TASK_MS) /* a submitter that waits asks more often than this */
 
 struct task_slot *weft__task_slot_take(struct task_server *server)
 {
@@ -79,6 +83,45 @@ void weft_task_fail(const struct weft_task *task, const char *reason)
 	finish(task, reason ?: "no reason given");
 }
 
+uint64_t weft__task_reserved_until_ns(const struct task_server *server)
+{
+	const struct slot_reservation *reservation = &server->reservation;
+
+	if (!reservation->incarnation || server->busy + 1 != server->opts.slots ||
+	    reservation->last_refused_ns - reservation->first_refused_ns < STARVED_NS)
+		return 0;
+	return reservation->last_refused_ns + POLL_GAP_NS;
+}
+
+static void note_refusal(struct slot_reservation *reservation, uint64_t incarnation, uint64_t now_ns)
+{
+	if (!reservation->incarnation || now_ns >= reservation->last_refused_ns + POLL_GAP_NS) {
+		if (incarnation == reservation->previous_incarnation && now_ns < reservation->previous_ns + POLL_GAP_NS)
+			return; /* the others go first */
+		reservation->incarnation = incarnation;
+		reservation->first_refused_ns = now_ns;
+	}
+	if (reservation->incarnation == incarnation)
+		reservation->last_refused_ns = now_ns;
+}
+
+/* Whether a fast task of that submitter gets a slot. */
+static bool admit(struct task_server *server, uint64_t incarnation)
+{
+	struct slot_reservation *reservation = &server->reservation;
+	uint64_t now_ns = weft_worker_now(server->queue->worker);
+
+	if (server->busy == server->opts.slots ||
+	    (incarnation != reservation->incarnation && now_ns < weft__task_reserved_until_ns(server))) {
+		note_refusal(reservation, incarnation, now_ns);
+		return false;
+	}
+	if (incarnation == reservation->incarnation)
+		*reservation = (struct slot_reservation){.previous_incarnation = incarnation, .previous_ns = now_ns};
+	server->has_claimed_last = false;
+	return true;
+}
+
 static void on_request(struct weft_rx *rx, void *user)
 {
 	struct task_server *server = user;
@@ -101,7 +144,7 @@ static void on_request(struct weft_rx *rx, void *user)
 	} else if (!weft__task_capable(server->capabilities, record.task.capabilities) ||
 		   (record.needs_input && !task_has_input(server, &record.task))) {
 		weft_reply(rx, reply, make_reply(server, TASK_DECLINED, server->capabilities));
-	} else if (rc < 0 || !server->is_accepting || server->busy == server->opts.slots ||
+	} else if (rc < 0 || !server->is_accepting || !admit(server, rx->peer_incarnation) ||
 		   weft_rx_defer(rx, &call) < 0) {
 		weft_reply(rx, reply, make_reply(server, TASK_BUSY, ""));
 	} else {
@@ -144,10 +187,14 @@ static int check(const struct weft_task_queue *queue, const struct weft_task_ser
 static int enrol(struct task_server *server, uint64_t deadline_ns)
 {
 	struct weft_task_queue *queue = server->queue;
+	const char *worker = weft__worker_attached_name(queue->worker);
+	char peer[2 * WEFT_NAME_MAX + 2];
 	struct weft_register_opts opts;
 	uint64_t lease;
 
 	weft_register_opts_init(&opts, sizeof opts);
+	snprintf(peer, sizeof peer, "%s/%s", weft_node_name(weft_control_node(queue->control)), worker);
+	opts.peer = *worker ? peer : NULL;
 	opts.capabilities = server->capabilities;
 	opts.weight = server->opts.slots;
 	return weft_config_lease_grant(queue->control, server->opts.lease_ns, deadline_ns, &lease)

@@ -27,6 +27,13 @@ struct old_submitter {
 	bool is_vouched;
 };
 
+/* Submitters poll for a slot, but one that has just got a reply always asks first. So a slot is reserved for one that keeps failing. */
+struct slot_reservation {
+	uint64_t incarnation; /* of the submitter; 0: none */
+	uint64_t first_refused_ns, last_refused_ns;
+	uint64_t previous_incarnation, previous_ns; /* who had it last, and until when */
+};
+
 struct task_server {
 	struct weft_task_queue *queue;
 	struct weft_task_serve_opts opts;
@@ -34,6 +41,8 @@ struct task_server {
 	struct weft_list unused, unrecorded;
 	unsigned int busy;
 	bool is_accepting, is_granting;
+	bool has_claimed_last; /* a durable task has taken the latest slot */
+	struct slot_reservation reservation;
 	uint64_t lease; /* of all its claims; 0: none */
 	struct weft_config_keeper *keeper;
 	struct weft_timer timer;
@@ -59,6 +68,8 @@ static inline bool task_has_input(const struct task_server *server, const struct
 struct task_slot *weft__task_slot_take(struct task_server *server);
 void weft__task_slot_free(struct task_slot *slot);
 void weft__task_slot_run(struct task_slot *slot, const struct weft_task *task);
+/* Until when the last free slot is kept for the submitter that has the reservation; 0: it is not. */
+uint64_t weft__task_reserved_until_ns(const struct task_server *server);
 /* access.c */
 /* Whether the sender of a fast task may submit it. Returns as weft_control_authorize, or TASK_NEEDS_TOKEN. */
 int weft__task_authorize_sender(struct task_server *server, const struct weft_rx *rx, const struct task_record *record);

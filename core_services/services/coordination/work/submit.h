@@ -11,8 +11,15 @@
 struct task_target {
 	uint64_t token, seen_ns, paused_until_ns;
 	unsigned int slots, outstanding;
-	bool needs_token;  /* an older worker could not decode one */
-	bool has_declined; /* so its capabilities are known */
+	bool needs_token; /* an older worker could not decode one */
+};
+#define TASK_TARGETS_MAX 1024 /* as many as a name has instances */
+
+/* To the workers that have these capabilities. A route uses only some instances, so one route for all might miss them. */
+struct task_route {
+	struct weft_list link;
+	struct weft_route *route;
+	unsigned int task_count;
 	char capabilities[WEFT_TASK_TEXT_MAX + 1];
 };
 
@@ -20,9 +27,10 @@ struct submission {
 	struct weft_list link; /* unused, or waiting for a worker */
 	struct task_submitter *submitter;
 	struct task_copy copy;
+	struct task_route *route; /* of a fast task */
 	struct task_target *target;
 	uint64_t due_ns, local_until_ns;
-	uint64_t declined; /* a bit for each target that lacks its input */
+	uint64_t declined; /* a bit for each target that lacks its input, modulo 64 */
 	char error[WEFT_TASK_TEXT_MAX + 1];
 };
 
@@ -33,16 +41,20 @@ struct task_submitter {
 	unsigned int pending, storing, dead_letters;
 	int status; /* for the next flush */
 	char error[WEFT_ERROR_BYTES];
-	struct weft_route *route;
+	struct weft_list routes;
 	struct weft_timer tick;
-	struct task_target targets[WEFT_ROUTE_SENDERS_MAX];
+	unsigned int route_count, target_count;
+	struct task_target targets[TASK_TARGETS_MAX];
 	struct submission submissions[];
 };
 
 /* submit.c. An error status comes with the last error. */
 void weft__task_submission_end(struct submission *submission, int status);
 /* dispatch.c */
-int weft__task_dispatch_open(struct task_submitter *submitter);
+void weft__task_dispatch_open(struct task_submitter *submitter);
+/* Sets the route of a fast task, and opens it if necessary. */
+int weft__task_route_get(struct submission *submission);
+void weft__task_route_put(struct submission *submission);
 void weft__task_dispatch(struct submission *submission);
 
 #endif
