@@ -187,6 +187,18 @@ def test_a_handle_serves_its_own_tasks_and_releases_them_at_close(member, progra
 def test_fast_tasks_reach_a_handle_on_an_attached_worker(member, program):
     member.start(program("task_workers"), 1)
     work(member, "submit", "x", "--fast")
+    assert "/" not in status(member)["workers"][0]["node"]
+
+
+def test_fast_tasks_with_other_capabilities_need_no_weftd(host, program):
+    weftd = host.weftd("--founders", 1)
+    weftd.expect("is serving")
+    serve(host, "a", "--capabilities", "gpu", "--lease", "60s")
+    submitter = host.start(program("task_submitter"), "", "-", "gpu", stdin=subprocess.PIPE)
+    submitter.expect("flushed")
+    weftd.kill()
+    submitter.popen.stdin.close()
+    assert submitter.wait() == 0 and len(log(host)) == 2
 
 
 @pytest.mark.full
@@ -196,6 +208,8 @@ def test_fast_tasks_find_the_capable_worker_among_more_than_a_route_uses(member,
     eventually(lambda: len(status(member)["workers"]) == 129)
     for _ in range(10):  # each submitter uses another half of the workers
         work(member, "submit", "x", "--fast", "--capabilities", ",gpu")
+    serve(member, "b", "--capabilities", ",".join(str(i) for i in range(80)), "--lease", "60s")
+    member.run(program("task_submitter"), *range(80), "gpu", "")  # more routes than a link has lanes
 
 
 def test_one_submitter_mixes_tasks_that_need_different_capabilities(member, program):

@@ -5,13 +5,16 @@
 #include "work/work.h"
 
 #include <inttypes.h>
+#include <string.h>
 #include <weft/registry.h>
 
 static const char *const states[] = {"waiting", "running", "dead", "unreadable"};
 
 static int add_worker(const struct weft_instance *instance, void *workers)
 {
-	return json_array_append_new(workers, json_pack("{ss ss si si ss}", "node", instance->peer, "host",
+	size_t node_bytes = strcspn(instance->peer, "/"); /* the name of an attached worker may follow */
+
+	return json_array_append_new(workers, json_pack("{ss% ss si si ss}", "node", instance->peer, node_bytes, "host",
 							instance->member, "slots", (int)instance->weight, "running",
 							(int)instance->load, "capabilities", instance->capabilities))
 		       ? weft_set_error(WEFT_ENOMEM, "no memory for the list of workers")

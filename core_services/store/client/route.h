@@ -78,6 +78,7 @@ struct weft_route {
 
 	struct weft_registry_watch *watch;
 	bool synced;
+	bool omits_instances; /* more fit than it has chosen */
 	struct weft_list targets;
 	struct weft_timer review, check;
 	uint64_t seed;

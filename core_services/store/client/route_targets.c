@@ -8,6 +8,7 @@
 #include "registry/record.h"
 
 #include <stdlib.h>
+#include <weft_internal/routes.h>
 
 #define DRAINING_MAX_NS UINT64_C(1000000000) /* a shutdown waits longer, however many successors register */
 #define LAST_REPLIES_NS UINT64_C(2000000000) /* for those in flight when the registration ends */
@@ -142,24 +143,34 @@ static void note_successor(struct weft_route *route, const struct weft_instance 
 	}
 }
 
+/* An instance whose load goes up and down keeps one sender, because a link has few lanes. */
+static struct target *find_live(struct weft_route *route, uint64_t token)
+{
+	WEFT_LIST_FOR_EACH(at, &route->targets)
+		if (target_at(at)->seat.token == token && target_at(at)->is_live)
+			return target_at(at);
+	return NULL;
+}
+
 static void update(struct weft_route *route, const struct weft_instance *instance, bool is_wanted)
 {
-	struct target *target = find(route, instance->token);
+	struct target *target = find(route, instance->token) ?: find_live(route, instance->token);
 
 	if (target && is_wanted && strcmp(target->peer, instance->peer) == 0 &&
 	    strcmp(target->addresses, instance->addresses) == 0) {
-		if (target->seat.weight != instance->weight || target->fallback)
+		if (target->seat.weight != instance->weight || target->fallback || target->retired)
 			route_review_soon(route);
 		target->fallback = FALLBACK_NONE;
 		weft__target_close_fallback(target);
 		target->seat = seat_of(instance);
 		target->load = instance->load;
-		target->unconfirmed = target->is_draining = false;
+		target->retired = target->is_live = target->unconfirmed = target->is_draining = false;
 		target->removed_ns = 0;
 		return;
 	}
 	if (target) {
 		target->retired = true;
+		target->unconfirmed = false;
 		target->is_draining |= (instance->conditions & WEFT_DRAINING) != 0;
 		target->is_live = !is_wanted && !target->removed_ns && !(instance->conditions & WEFT_UNHEALTHY);
 		route_review_soon(route);
@@ -251,6 +262,7 @@ static void nominate(struct weft_route *route, struct target *target)
 
 	target->rank = target->fallback ? UINT64_MAX : rank_of(route, &target->seat);
 	if (*count == places) {
+		route->omits_instances = true;
 		if (route->chosen[places - 1]->rank < target->rank)
 			return;
 		route->chosen[--*count]->chosen = false;
@@ -266,11 +278,17 @@ static void choose(struct weft_route *route)
 	route->candidates.here = (struct locality){weft__host_machine(),
 						   zone_number(weft__client_zone(route->control))};
 	route->candidates.roster.count = 0;
+	route->omits_instances = false;
 	WEFT_LIST_FOR_EACH(at, &route->targets) {
 		target_at(at)->chosen = false;
 		if (!target_at(at)->retired)
 			nominate(route, target_at(at));
 	}
+}
+
+bool weft__route_omits_instances(const struct weft_route *route)
+{
+	return route->omits_instances;
 }
 
 /* Whether the instance may still take and answer what the program has sent after weft_route_pick. */

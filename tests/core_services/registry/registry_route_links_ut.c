@@ -78,6 +78,23 @@ static void a_picked_request_is_answered_although_its_instance_reports_too_much_
 	expect_one_success();
 }
 
+static void an_instance_keeps_its_sender_while_its_load_goes_up_and_down(void)
+{
+	struct weft_sender *again;
+
+	begin();
+	server->holds = true;
+	CU_ASSERT_EQUAL(weft_request(sender, "?", 1, WEFT_NEVER, on_reply, NULL, NULL), 0);
+	EVENTUALLY(server->held_count == 1);
+	CU_ASSERT_EQUAL(weft_registry_report_load(server->control, "it", 2), 0);
+	EVENTUALLY(weft_route_pick(route, &again, NULL) == -WEFT_ENOENT);
+	CU_ASSERT_EQUAL(weft_registry_report_load(server->control, "it", 0), 0);
+	EVENTUALLY(weft_route_pick(route, &again, NULL) == 0);
+	CU_ASSERT_PTR_EQUAL(again, sender);
+	party_release(server);
+	expect_one_success();
+}
+
 static void ignore(struct weft_rx *rx, void *user)
 {
 	(void)rx, (void)user;
@@ -104,6 +121,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_request_waits_for_a_link_that_is_already_reopening),
 		SUITE_CASE(a_picked_request_is_answered_although_its_instance_reports_too_much_load),
+		SUITE_CASE(an_instance_keeps_its_sender_while_its_load_goes_up_and_down),
 		SUITE_CASE(a_picked_message_is_delivered_although_its_instance_drains),
 	};
 

@@ -1,7 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * task_submitter CAPABILITIES...: submits a fast task to the queue "q" for each argument, and waits until all are acknowledged.
+ * The argument "-" waits for the earlier tasks, and then for the end of standard input.
  */
+#include <stdio.h>
+#include <string.h>
 #include <weft/tasks.h>
 
 int main(int argc, char **argv)
@@ -13,6 +16,13 @@ int main(int argc, char **argv)
 	if (weft_control_open(NULL, WEFT_NEVER, &control) < 0 || weft_task_queue_open(control, "q", NULL, &queue) < 0)
 		return weft_fail(NULL);
 	for (int i = 1; i < argc; i++) {
+		if (strcmp(argv[i], "-") == 0) {
+			if (weft_task_queue_flush(queue, WEFT_NEVER) < 0)
+				return weft_fail(NULL);
+			fputs("flushed\n", stderr);
+			(void)getchar();
+			continue;
+		}
 		task.capabilities = argv[i];
 		if (weft_task_submit(queue, &task, WEFT_NEVER, NULL) < 0)
 			return weft_fail(NULL);

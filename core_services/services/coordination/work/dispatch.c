@@ -7,15 +7,17 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include <weft_internal/routes.h>
 
 #define TICK_NS (10 * TASK_MS)         /* how often tasks that could not be sent are tried again */
 #define LOST_PAUSE_NS (2000 * TASK_MS) /* so that a retry goes elsewhere than to the worker that did not answer */
 #define SKIPS_MAX 4                    /* between ticks, so that tasks which cannot be sent cost little */
 #define ROUTES_KEPT 16u                /* beyond these, a route closes with its last task */
 
-enum offer { OFFER_SENT, OFFER_SKIPPED, OFFER_ALL_BUSY };
+enum offer { OFFER_SENT, OFFER_SKIPPED, OFFER_ALL_BUSY, OFFER_NO_WORKER };
 
 static void on_reply(struct weft_rx *reply, int status, void *user);
+static void get_route(struct submission *submission);
 
 /* Beyond what the routes can use, a new worker replaces the idle one seen longest ago. It gets one task until it has told its slots. */
 static struct task_target *target_of(struct task_submitter *submitter, uint64_t token, uint64_t now_ns)
@@ -64,22 +66,20 @@ static bool send_to(struct submission *submission, struct task_target *target, s
 }
 
 /* Goes once round the route's workers. */
-static enum offer offer(struct submission *submission, uint64_t now_ns)
+static enum offer offer_on(struct task_route *route, struct submission *submission, uint64_t now_ns)
 {
 	struct task_submitter *submitter = submission->submitter;
 	bool has_room = false;
 	struct weft_sender *sender;
 	uint64_t token, first = 0;
 
-	if (now_ns < submission->due_ns)
-		return OFFER_SKIPPED;
-	if (now_ns >= submission->local_until_ns)
-		submission->local_until_ns = submission->declined = 0;
+	if (route->busy_pass == submitter->pass)
+		return OFFER_ALL_BUSY;
 	for (int i = 0; i < WEFT_ROUTE_SENDERS_MAX; i++) {
 		struct task_target *target;
 		bool is_free;
 
-		if (weft_route_pick(submission->route->route, &sender, &token) < 0 || token == first)
+		if (weft_route_pick(route->route, &sender, &token) < 0 || token == first)
 			break;
 		first = first ?: token;
 		target = target_of(submitter, token, now_ns);
@@ -87,13 +87,36 @@ static enum offer offer(struct submission *submission, uint64_t now_ns)
 			continue;
 		is_free = target->outstanding < target->slots && now_ns >= target->paused_until_ns;
 		has_room |= is_free;
-		if (is_free && !(submission->declined & bit_of(submitter, target)) &&
-		    send_to(submission, target, sender))
+		if ((submission->declined & bit_of(submitter, target)) ||
+		    (target->has_declined &&
+		     !weft__task_capable(target->capabilities, submission->copy.record.task.capabilities)))
+			continue;
+		if (is_free && send_to(submission, target, sender))
 			return OFFER_SENT;
 	}
-	/* Tasks that need other capabilities may find a free worker. */
-	has_room |= *submission->route->capabilities && submission->route->task_count < submitter->pending;
+	if (!first)
+		return OFFER_NO_WORKER;
+	if (!has_room)
+		route->busy_pass = submitter->pass;
 	return has_room ? OFFER_SKIPPED : OFFER_ALL_BUSY;
+}
+
+/* A filtered route costs a watch and a lane to each worker, and needs weftd to open. So small queues use none. */
+static enum offer offer(struct submission *submission, uint64_t now_ns)
+{
+	struct task_route *unfiltered = submission->submitter->unfiltered;
+	enum offer result = OFFER_NO_WORKER;
+
+	if (now_ns < submission->due_ns)
+		return OFFER_SKIPPED;
+	if (now_ns >= submission->local_until_ns)
+		submission->local_until_ns = submission->declined = 0;
+	if (!submission->route && *submission->copy.record.task.capabilities &&
+	    weft__route_omits_instances(unfiltered->route))
+		get_route(submission);
+	if (submission->route)
+		result = offer_on(submission->route, submission, now_ns);
+	return result == OFFER_NO_WORKER ? offer_on(unfiltered, submission, now_ns) : result;
 }
 
 static void pump(struct task_submitter *submitter, unsigned int skips_max)
@@ -102,17 +125,20 @@ static void pump(struct task_submitter *submitter, unsigned int skips_max)
 	uint64_t now_ns = weft_worker_now(worker);
 	int rc = weft_list_empty(&submitter->waiting) ? 0 : weft__task_authorize(submitter->queue);
 
-	while (rc == 0 && skips_max && !weft_list_empty(&submitter->waiting)) {
-		struct weft_list *link = submitter->waiting.next;
-		enum offer result = offer(WEFT_CONTAINER_OF(link, struct submission, link), now_ns);
+	submitter->pass++;
+	WEFT_LIST_FOR_EACH(link, &submitter->waiting) {
+		enum offer result;
 
-		if (result == OFFER_ALL_BUSY)
+		if (rc != 0 || !skips_max)
 			break;
-		weft_list_remove(link);
-		if (result == OFFER_SKIPPED) {
+		result = offer(WEFT_CONTAINER_OF(link, struct submission, link), now_ns);
+		skips_max -= result != OFFER_SENT;
+		if (result == OFFER_SENT || result == OFFER_SKIPPED)
+			weft_list_remove(link);
+		else if (!weft__route_omits_instances(submitter->unfiltered->route))
+			break; /* the later tasks need the same workers */
+		if (result == OFFER_SKIPPED)
 			weft_list_push_back(&submitter->waiting, link);
-			skips_max--;
-		}
 	}
 	if (!weft_list_empty(&submitter->waiting) && !weft_timer_is_set(&submitter->tick))
 		weft_timer_set(worker, &submitter->tick, now_ns + TICK_NS);
@@ -207,6 +233,8 @@ static void take_reply(struct submission *submission, const uint8_t *reply, size
 		target->paused_until_ns = weft_worker_now(submitter->queue->worker) + TICK_NS;
 		break;
 	case TASK_DECLINED:
+		weft__task_copy_text(target->capabilities, text, len_bytes - TASK_REPLY_BYTES);
+		target->has_declined = true;
 		submission->declined |= bit_of(submitter, target);
 		break;
 	default:
@@ -306,20 +334,19 @@ static void close_route(struct task_submitter *submitter, struct task_route *rou
 	free(route);
 }
 
-int weft__task_route_get(struct submission *submission)
+/* If the route cannot be opened, the next offer tries again. */
+static void get_route(struct submission *submission)
 {
 	const char *capabilities = submission->copy.record.task.capabilities;
 	struct task_route *route = NULL;
-	int rc;
 
 	WEFT_LIST_FOR_EACH(at, &submission->submitter->routes)
 		if (strcmp(route_at(at)->capabilities, capabilities) == 0)
 			route = route_at(at);
-	if (!route && (rc = open_route(submission->submitter, capabilities, &route)) < 0)
-		return rc;
+	if (!route && open_route(submission->submitter, capabilities, &route) < 0)
+		return;
 	route->task_count++;
 	submission->route = route;
-	return 0;
 }
 
 void weft__task_route_put(struct submission *submission)
@@ -329,14 +356,17 @@ void weft__task_route_put(struct submission *submission)
 	submission->route = NULL;
 }
 
-void weft__task_dispatch_open(struct task_submitter *submitter)
+int weft__task_dispatch_open(struct task_submitter *submitter)
 {
 	weft_list_init(&submitter->routes);
 	weft_timer_init(&submitter->tick, on_tick, submitter);
+	return open_route(submitter, "", &submitter->unfiltered);
 }
 
 void weft__task_submitter_stop(struct task_submitter *submitter)
 {
+	if (!submitter->unfiltered)
+		return;
 	weft_timer_cancel(submitter->queue->worker, &submitter->tick);
 	WEFT_LIST_FOR_EACH(at, &submitter->routes)
 		close_route(submitter, route_at(at));

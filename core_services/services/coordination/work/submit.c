@@ -28,7 +28,6 @@ static int open_submitter(struct weft_task_queue *queue)
 		submitter->submissions[i].submitter = submitter;
 		weft_list_push_back(&submitter->unused, &submitter->submissions[i].link);
 	}
-	weft__task_dispatch_open(submitter);
 	queue->submitter = submitter;
 	return 0;
 }
@@ -99,7 +98,7 @@ static int check_room(struct weft_task_queue *queue, bool fast)
 	if (weft_list_empty(&queue->submitter->unused))
 		return weft_set_error_static(WEFT_EAGAIN, "room, because the queue is full");
 	if (fast)
-		return 0;
+		return queue->submitter->unfiltered ? 0 : weft__task_dispatch_open(queue->submitter);
 	weft__task_backlog_follow(queue);
 	if (backlog->status == -WEFT_EACCES || backlog->status == -WEFT_EUNREACHABLE)
 		return weft_set_error(-backlog->status, "cannot read config:%s: %s", queue->ns,
@@ -124,8 +123,8 @@ static int try_submit(struct weft_task_queue *queue, struct task_record *record)
 	rc = weft__task_copy(&submission->copy, record);
 	if (rc == -WEFT_EPROTO)
 		return weft_set_error(WEFT_EINVAL, "a task's input must be printable ASCII, 255 bytes at most");
-	if (rc == 0)
-		rc = record->task.fast ? weft__task_route_get(submission) : store(queue, submission);
+	if (rc == 0 && !record->task.fast)
+		rc = store(queue, submission);
 	if (rc < 0)
 		return rc;
 	weft_list_remove(&submission->link);

@@ -11,7 +11,9 @@
 struct task_target {
 	uint64_t token, seen_ns, paused_until_ns;
 	unsigned int slots, outstanding;
-	bool needs_token; /* an older worker could not decode one */
+	bool needs_token;  /* an older worker could not decode one */
+	bool has_declined; /* so its capabilities are known */
+	char capabilities[WEFT_TASK_TEXT_MAX + 1];
 };
 #define TASK_TARGETS_MAX 1024 /* as many as a name has instances */
 
@@ -19,6 +21,7 @@ struct task_target {
 struct task_route {
 	struct weft_list link;
 	struct weft_route *route;
+	uint64_t busy_pass; /* the last pass that found all its workers busy */
 	unsigned int task_count;
 	char capabilities[WEFT_TASK_TEXT_MAX + 1];
 };
@@ -27,7 +30,7 @@ struct submission {
 	struct weft_list link; /* unused, or waiting for a worker */
 	struct task_submitter *submitter;
 	struct task_copy copy;
-	struct task_route *route; /* of a fast task */
+	struct task_route *route; /* filtered by its capabilities, or NULL */
 	struct task_target *target;
 	uint64_t due_ns, local_until_ns;
 	uint64_t declined; /* a bit for each target that lacks its input, modulo 64 */
@@ -42,6 +45,8 @@ struct task_submitter {
 	int status; /* for the next flush */
 	char error[WEFT_ERROR_BYTES];
 	struct weft_list routes;
+	struct task_route *unfiltered; /* NULL before the first fast task */
+	uint64_t pass;                 /* counts the passes over the waiting tasks */
 	struct weft_timer tick;
 	unsigned int route_count, target_count;
 	struct task_target targets[TASK_TARGETS_MAX];
@@ -51,9 +56,7 @@ struct task_submitter {
 /* submit.c. An error status comes with the last error. */
 void weft__task_submission_end(struct submission *submission, int status);
 /* dispatch.c */
-void weft__task_dispatch_open(struct task_submitter *submitter);
-/* Sets the route of a fast task, and opens it if necessary. */
-int weft__task_route_get(struct submission *submission);
+int weft__task_dispatch_open(struct task_submitter *submitter);
 void weft__task_route_put(struct submission *submission);
 void weft__task_dispatch(struct submission *submission);
 
