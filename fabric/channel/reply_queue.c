@@ -16,10 +16,13 @@
 #include <sys/mman.h>
 #include <sys/param.h>
 #include <weft/log.h>
+#include <weft_internal/lender_stalls.h>
+#include <weft_internal/reclaim.h>
 
 #define MAPPED_MIN_BYTES ((size_t)1 << 20)
 #define BUFFER_WAIT_NS UINT64_C(10000000000)
-#define PILE_SHARE 16u /* of memory_max_bytes */
+#define PILE_SHARE 16u  /* of memory_max_bytes */
+#define LOCAL_SHARE 64u /* of memory_max_bytes: what a local requester may always borrow */
 
 static struct weft_op *op_at(const struct weft_list *link)
 {
@@ -72,17 +75,45 @@ bool weft__replies_are_full(const struct weft__context *context)
 
 bool weft__pool_is_half_used(const struct weft__context *context)
 {
-	struct weft_pool_stats pool;
+	return weft__pool_out_bytes(context->pool) > context->node->opts.memory_max_bytes / 2;
+}
 
-	weft_pool_describe(context->pool, &pool);
-	return pool.total_bytes - pool.free_bytes > context->node->opts.memory_max_bytes / 2;
+/* Other attached workers are left out: only the node's own exist until it closes, and can be read without its lock. */
+static size_t node_used_bytes(const struct weft__context *context)
+{
+	size_t used_bytes = weft__pool_out_bytes(context->pool);
+
+	for (unsigned int i = 0; i < context->node->opts.worker_count; i++)
+		if (context->node->contexts[i] && context->node->contexts[i] != context)
+			used_bytes += weft__pool_out_bytes(context->node->contexts[i]->pool);
+	return used_bytes;
+}
+
+/*
+ * A loan cannot be taken back, so the last quarter of the memory is for local requesters that release their replies. It counts
+ * segments, because they may be full at half of their size, and buffers, because segments outlast a peak.
+ */
+static bool has_borrowed_its_share(const struct weft__link *link)
+{
+	const struct weft_driver *driver = link->path->port->driver;
+	size_t max_bytes = link->context->node->opts.memory_max_bytes;
+
+	return driver->lent_bytes && driver->lent_bytes(link->path) > max_bytes / LOCAL_SHARE &&
+	       weft__arena_total_bytes(link->context->node->arena) > max_bytes - max_bytes / 4 &&
+	       node_used_bytes(link->context) > max_bytes / 2;
 }
 
 /* -WEFT_EAGAIN while the pool grows, or its buffers are in use. */
-static int copy_to_pool(struct weft__context *context, const void *data, size_t len_bytes, struct weft_buf **out)
+static int copy_to_pool(const struct weft__link *link, const void *data, size_t len_bytes, struct weft_buf **out)
 {
-	int rc = weft_pool_get(context->pool, len_bytes ?: 1, out);
+	struct weft__context *context = link->context;
+	int rc;
 
+	if (has_borrowed_its_share(link)) {
+		weft__shm_report_empty_pool(link->path->port); /* a requester that keeps replies can then copy them */
+		return -WEFT_EAGAIN;
+	}
+	rc = weft_pool_get(context->pool, len_bytes ?: 1, out);
 	if (rc < 0)
 		return rc == -WEFT_EAGAIN ? weft__context_grow(context, len_bytes) : rc;
 	if (len_bytes)
@@ -208,7 +239,7 @@ int weft__reply_send(const struct weft__reply_to *to, bool is_error, const void 
 			weft_buf_put(buf);
 		return 0;
 	}
-	rc = buf || !may_take_buffer(to->link) ? 0 : copy_to_pool(context, data, len_bytes, &buf);
+	rc = buf || !may_take_buffer(to->link) ? 0 : copy_to_pool(to->link, data, len_bytes, &buf);
 	if (rc < 0 && rc != -WEFT_EAGAIN && !weft__reply_is_small(to->link, len_bytes))
 		return rc;
 	if (buf && action == WEFT__REPLY_SEND && weft__reply_tx(to, is_error, NULL, buf, len_bytes)) {
@@ -256,7 +287,7 @@ static void find_buffer(const struct weft__link *link, struct weft_op *op)
 	int32_t code;
 
 	weft_error_scope_begin(&scope);
-	code = copy_to_pool(op->context, op + 1, op->as.reply.len_bytes, &op->as.reply.buf);
+	code = copy_to_pool(link, op + 1, op->as.reply.len_bytes, &op->as.reply.buf);
 	weft_error_scope_end(&scope, 0); /* no call of the program has failed */
 	if (!op->as.reply.give_up_ns)
 		op->as.reply.give_up_ns = now_ns + BUFFER_WAIT_NS;

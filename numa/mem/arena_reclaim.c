@@ -7,6 +7,7 @@
 
 #include "mem/arena_private.h"
 
+#include <stdatomic.h>
 #include <stdlib.h>
 
 void weft__arena_ref_id(struct weft_arena *arena, uint32_t segment_id)
@@ -75,6 +76,11 @@ void weft__arena_unpin(struct weft_arena *arena, uint32_t segment_id)
 	WEFT_ASSERT(entry && entry->pins);
 	entry->pins--;
 	pthread_mutex_unlock(&arena->lock);
+}
+
+size_t weft__arena_total_bytes(const struct weft_arena *arena)
+{
+	return atomic_load_explicit(&arena->total_bytes, memory_order_relaxed);
 }
 
 bool weft__arena_has(struct weft_arena *arena, uint32_t segment_id)

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <weft/opts.h>
 #include <weft_internal/external_buf.h>
+#include <weft_internal/reclaim.h>
 
 _Static_assert(sizeof(struct weft_pool_opts) == 24, "new fields go to the end");
 
@@ -112,10 +113,11 @@ static __attribute__((noinline, cold)) int miss(struct weft_pool *pool, size_t l
 }
 
 /* One writer, the owner; others read it. */
-static inline void count_out(struct weft_pool *pool, int change)
+static inline void count_out(struct weft_pool *pool, int change, size_t len_bytes)
 {
 	WEFT_DASSERT(change > 0 || pool->stats.out_count > 0);
 	__atomic_store_n(&pool->stats.out_count, pool->stats.out_count + (uint32_t)change, __ATOMIC_RELAXED);
+	__atomic_store_n(&pool->out_bytes, pool->out_bytes + (size_t)change * len_bytes, __ATOMIC_RELAXED);
 }
 
 int weft_pool_get(struct weft_pool *pool, size_t len_bytes, struct weft_buf **out)
@@ -133,7 +135,7 @@ int weft_pool_get(struct weft_pool *pool, size_t len_bytes, struct weft_buf **ou
 	buf->refs = 1;
 	buf->next = NULL;
 	pool->stats.gets++;
-	count_out(pool, 1);
+	count_out(pool, 1, buf->capacity_bytes);
 	pool->stats.free_bytes -= buf->capacity_bytes;
 	*out = buf;
 	return 0;
@@ -159,7 +161,7 @@ void weft_buf_put(struct weft_buf *buf)
 		return;
 	}
 	pool->stats.puts++;
-	count_out(pool, -1);
+	count_out(pool, -1, buf->capacity_bytes);
 	pool->stats.free_bytes += buf->capacity_bytes;
 	if (buf->size_class < POOL_SLAB_CLASSES)
 		weft__mem_slab_put(pool, buf);
@@ -215,6 +217,11 @@ bool weft_pool_is_low(const struct weft_pool *pool)
 uint32_t weft_pool_out_count(const struct weft_pool *pool)
 {
 	return __atomic_load_n(&pool->stats.out_count, __ATOMIC_RELAXED);
+}
+
+size_t weft__pool_out_bytes(const struct weft_pool *pool)
+{
+	return __atomic_load_n(&pool->out_bytes, __ATOMIC_RELAXED);
 }
 
 void weft_pool_describe(const struct weft_pool *pool, struct weft_pool_stats *out)

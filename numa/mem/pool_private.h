@@ -74,6 +74,7 @@ struct weft_pool {
 	size_t bucket_count;
 	uint64_t bucket_map[POOL_BUCKET_WORDS];
 	struct weft_pool_stats stats;
+	size_t out_bytes;              /* in use; other threads read it */
 	size_t low_water_bytes;        /* 0: an eighth */
 	size_t refused_bytes;          /* see weft_pool_refuse */
 	struct pool_segment *segments; /* newest first */

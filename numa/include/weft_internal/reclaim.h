@@ -30,6 +30,8 @@ bool weft__arena_is_pinned(struct weft_arena *arena, uint32_t segment_id);
 /* A reference keeps an id from being reused. These two take no lock. */
 void weft__arena_ref_id(struct weft_arena *arena, uint32_t segment_id);
 void weft__arena_unref_id(struct weft_arena *arena, uint32_t segment_id);
+/* The bytes of all its segments. Takes no lock. */
+size_t weft__arena_total_bytes(const struct weft_arena *arena);
 /* Marks a segment for weft__arena_collect. False: it is pinned. */
 bool weft__arena_retire(struct weft_arena *arena, uint32_t segment_id);
 /* Closes the retired segments. Slow. */
@@ -40,6 +42,8 @@ void weft__mapping_discard(const struct weft_mapping *mapping);
 
 /* ---- pools. Thread: owner ---- */
 
+/* The bytes in use, which may be slightly out of date. Thread: any. */
+size_t weft__pool_out_bytes(const struct weft_pool *pool);
 /* Like weft_pool_adopt, but the segment holds one buffer of more than half its size, so that no small buffer can keep it in use. */
 int weft__pool_adopt_dedicated(struct weft_pool *pool, const struct weft_segment *segment);
 

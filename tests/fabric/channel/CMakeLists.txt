@@ -59,3 +59,6 @@ target_sources(overload_ut PRIVATE service_sim.c)
 weft_unit_test(reclaim_ut fabric)
 target_link_libraries(reclaim_ut PRIVATE weft_test_pair)
 target_include_directories(reclaim_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${PROJECT_SOURCE_DIR}/drivers")
+
+weft_unit_test(unread_replies_ut fabric)
+target_link_libraries(unread_replies_ut PRIVATE weft_test_pair)
