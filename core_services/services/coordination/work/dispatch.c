@@ -4,22 +4,27 @@
  */
 #include "coordination/work/submit.h"
 
+#include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
+#include <weft_internal/routes.h>
 
 #define TICK_NS (10 * TASK_MS)         /* how often tasks that could not be sent are tried again */
 #define LOST_PAUSE_NS (2000 * TASK_MS) /* so that a retry goes elsewhere than to the worker that did not answer */
 #define SKIPS_MAX 4                    /* between ticks, so that tasks which cannot be sent cost little */
+#define ROUTES_KEPT 16u                /* beyond these, a route closes with its last task */
 
-enum offer { OFFER_SENT, OFFER_SKIPPED, OFFER_ALL_BUSY };
+enum offer { OFFER_SENT, OFFER_SKIPPED, OFFER_ALL_BUSY, OFFER_NO_WORKER };
 
 static void on_reply(struct weft_rx *reply, int status, void *user);
+static void get_route(struct submission *submission);
 
-/* A new worker replaces the idle one that was seen longest ago, and gets one task until it has told its slots. */
+/* Beyond what the routes can use, a new worker replaces the idle one seen longest ago. It gets one task until it has told its slots. */
 static struct task_target *target_of(struct task_submitter *submitter, uint64_t token, uint64_t now_ns)
 {
 	struct task_target *oldest = NULL;
 
-	for (struct task_target *at = submitter->targets; at < submitter->targets + WEFT_ROUTE_SENDERS_MAX; at++) {
+	for (struct task_target *at = submitter->targets; at < submitter->targets + submitter->target_count; at++) {
 		if (at->token == token) {
 			at->seen_ns = now_ns;
 			return at;
@@ -27,6 +32,8 @@ static struct task_target *target_of(struct task_submitter *submitter, uint64_t 
 		if (!at->outstanding && (!oldest || at->seen_ns < oldest->seen_ns))
 			oldest = at;
 	}
+	if (submitter->target_count < MIN(submitter->route_count * WEFT_ROUTE_SENDERS_MAX, TASK_TARGETS_MAX))
+		oldest = &submitter->targets[submitter->target_count++];
 	if (oldest)
 		*oldest = (struct task_target){.token = token, .seen_ns = now_ns, .slots = 1};
 	return oldest;
@@ -34,7 +41,7 @@ static struct task_target *target_of(struct task_submitter *submitter, uint64_t 
 
 static uint64_t bit_of(const struct task_submitter *submitter, const struct task_target *target)
 {
-	return UINT64_C(1) << (target - submitter->targets);
+	return UINT64_C(1) << (target - submitter->targets) % 64;
 }
 
 static bool send_to(struct submission *submission, struct task_target *target, struct weft_sender *sender)
@@ -59,22 +66,20 @@ static bool send_to(struct submission *submission, struct task_target *target, s
 }
 
 /* Goes once round the route's workers. */
-static enum offer offer(struct submission *submission, uint64_t now_ns)
+static enum offer offer_on(struct task_route *route, struct submission *submission, uint64_t now_ns)
 {
 	struct task_submitter *submitter = submission->submitter;
 	bool has_room = false;
 	struct weft_sender *sender;
 	uint64_t token, first = 0;
 
-	if (now_ns < submission->due_ns)
-		return OFFER_SKIPPED;
-	if (now_ns >= submission->local_until_ns)
-		submission->local_until_ns = submission->declined = 0;
+	if (route->busy_pass == submitter->pass)
+		return OFFER_ALL_BUSY;
 	for (int i = 0; i < WEFT_ROUTE_SENDERS_MAX; i++) {
 		struct task_target *target;
 		bool is_free;
 
-		if (weft_route_pick(submitter->route, &sender, &token) < 0 || token == first)
+		if (weft_route_pick(route->route, &sender, &token) < 0 || token == first)
 			break;
 		first = first ?: token;
 		target = target_of(submitter, token, now_ns);
@@ -89,7 +94,29 @@ static enum offer offer(struct submission *submission, uint64_t now_ns)
 		if (is_free && send_to(submission, target, sender))
 			return OFFER_SENT;
 	}
+	if (!first)
+		return OFFER_NO_WORKER;
+	if (!has_room)
+		route->busy_pass = submitter->pass;
 	return has_room ? OFFER_SKIPPED : OFFER_ALL_BUSY;
+}
+
+/* A filtered route costs a watch and a lane to each worker, and needs weftd to open. So small queues use none. */
+static enum offer offer(struct submission *submission, uint64_t now_ns)
+{
+	struct task_route *unfiltered = submission->submitter->unfiltered;
+	enum offer result = OFFER_NO_WORKER;
+
+	if (now_ns < submission->due_ns)
+		return OFFER_SKIPPED;
+	if (now_ns >= submission->local_until_ns)
+		submission->local_until_ns = submission->declined = 0;
+	if (!submission->route && *submission->copy.record.task.capabilities &&
+	    weft__route_omits_instances(unfiltered->route))
+		get_route(submission);
+	if (submission->route)
+		result = offer_on(submission->route, submission, now_ns);
+	return result == OFFER_NO_WORKER ? offer_on(unfiltered, submission, now_ns) : result;
 }
 
 static void pump(struct task_submitter *submitter, unsigned int skips_max)
@@ -98,17 +125,20 @@ static void pump(struct task_submitter *submitter, unsigned int skips_max)
 	uint64_t now_ns = weft_worker_now(worker);
 	int rc = weft_list_empty(&submitter->waiting) ? 0 : weft__task_authorize(submitter->queue);
 
-	while (rc == 0 && skips_max && !weft_list_empty(&submitter->waiting)) {
-		struct weft_list *link = submitter->waiting.next;
-		enum offer result = offer(WEFT_CONTAINER_OF(link, struct submission, link), now_ns);
+	submitter->pass++;
+	WEFT_LIST_FOR_EACH(link, &submitter->waiting) {
+		enum offer result;
 
-		if (result == OFFER_ALL_BUSY)
+		if (rc != 0 || !skips_max)
 			break;
-		weft_list_remove(link);
-		if (result == OFFER_SKIPPED) {
+		result = offer(WEFT_CONTAINER_OF(link, struct submission, link), now_ns);
+		skips_max -= result != OFFER_SENT;
+		if (result == OFFER_SENT || result == OFFER_SKIPPED)
+			weft_list_remove(link);
+		else if (!weft__route_omits_instances(submitter->unfiltered->route))
+			break; /* the later tasks need the same workers */
+		if (result == OFFER_SKIPPED)
 			weft_list_push_back(&submitter->waiting, link);
-			skips_max--;
-		}
 	}
 	if (!weft_list_empty(&submitter->waiting) && !weft_timer_is_set(&submitter->tick))
 		weft_timer_set(worker, &submitter->tick, now_ns + TICK_NS);
@@ -256,17 +286,88 @@ void weft__task_dispatch(struct submission *submission)
 	pump(submitter, 1);
 }
 
-int weft__task_dispatch_open(struct task_submitter *submitter)
+/* ---- routes ---- */
+
+static struct task_route *route_at(struct weft_list *link)
+{
+	return WEFT_CONTAINER_OF(link, struct task_route, link);
+}
+
+static int open_route(struct task_submitter *submitter, const char *capabilities, struct task_route **out)
 {
 	struct weft_task_queue *queue = submitter->queue;
+	struct task_route *route = calloc(1, sizeof *route);
+	char filter[sizeof route->capabilities], *end = filter;
 	struct weft_route_opts opts;
+	int rc;
 
+	if (!route)
+		return weft_set_error(WEFT_ENOMEM, "no memory for a route to the workers of queue %s", queue->name);
+	snprintf(route->capabilities, sizeof route->capabilities, "%s", capabilities);
+	for (const char *at = route->capabilities; *at; at++) /* no instance matches an empty word */
+		if (*at != ',' || (end > filter && end[-1] != ','))
+			*end++ = *at;
+	*end = 0;
 	weft_route_opts_init(&opts, sizeof opts);
 	opts.policy = WEFT_PICK_ROUND_ROBIN;
+	opts.filter.capabilities = filter;
 	opts.filter.allow_stale = true; /* fast tasks need no leader */
 	opts.requests_max = 1;          /* only its senders are used */
 	opts.on_ready = on_ready;
 	opts.user = submitter;
+	rc = weft_route_open(queue->control, queue->channel, queue->workers, &opts, &route->route);
+	if (rc < 0) {
+		free(route);
+		return rc;
+	}
+	weft_list_push_back(&submitter->routes, &route->link);
+	submitter->route_count++;
+	*out = route;
+	return 0;
+}
+
+static void close_route(struct task_submitter *submitter, struct task_route *route)
+{
+	weft_route_close(&route->route);
+	weft_list_remove(&route->link);
+	submitter->route_count--;
+	free(route);
+}
+
+/* If the route cannot be opened, the next offer tries again. */
+static void get_route(struct submission *submission)
+{
+	const char *capabilities = submission->copy.record.task.capabilities;
+	struct task_route *route = NULL;
+
+	WEFT_LIST_FOR_EACH(at, &submission->submitter->routes)
+		if (strcmp(route_at(at)->capabilities, capabilities) == 0)
+			route = route_at(at);
+	if (!route && open_route(submission->submitter, capabilities, &route) < 0)
+		return;
+	route->task_count++;
+	submission->route = route;
+}
+
+void weft__task_route_put(struct submission *submission)
+{
+	if (!--submission->route->task_count && submission->submitter->route_count > ROUTES_KEPT)
+		close_route(submission->submitter, submission->route);
+	submission->route = NULL;
+}
+
+int weft__task_dispatch_open(struct task_submitter *submitter)
+{
+	weft_list_init(&submitter->routes);
 	weft_timer_init(&submitter->tick, on_tick, submitter);
-	return weft_route_open(queue->control, queue->channel, queue->workers, &opts, &submitter->route);
+	return open_route(submitter, "", &submitter->unfiltered);
+}
+
+void weft__task_submitter_stop(struct task_submitter *submitter)
+{
+	if (!submitter->unfiltered)
+		return;
+	weft_timer_cancel(submitter->queue->worker, &submitter->tick);
+	WEFT_LIST_FOR_EACH(at, &submitter->routes)
+		close_route(submitter, route_at(at));
 }

@@ -32,13 +32,6 @@ static int open_submitter(struct weft_task_queue *queue)
 	return 0;
 }
 
-void weft__task_submitter_stop(struct task_submitter *submitter)
-{
-	if (submitter->route)
-		weft_timer_cancel(submitter->queue->worker, &submitter->tick);
-	weft_route_close(&submitter->route);
-}
-
 void weft__task_submitter_free(struct task_submitter *submitter)
 {
 	for (unsigned int i = 0; i < submitter->queue->opts.capacity; i++)
@@ -55,6 +48,8 @@ void weft__task_submission_end(struct submission *submission, int status)
 		submitter->status = status;
 		snprintf(submitter->error, sizeof submitter->error, "%s", weft_last_error());
 	}
+	if (submission->route)
+		weft__task_route_put(submission);
 	weft_list_push_front(&submitter->unused, &submission->link);
 	submitter->pending--;
 	if (opts->on_done)
@@ -103,7 +98,7 @@ static int check_room(struct weft_task_queue *queue, bool fast)
 	if (weft_list_empty(&queue->submitter->unused))
 		return weft_set_error_static(WEFT_EAGAIN, "room, because the queue is full");
 	if (fast)
-		return queue->submitter->route ? 0 : weft__task_dispatch_open(queue->submitter);
+		return queue->submitter->unfiltered ? 0 : weft__task_dispatch_open(queue->submitter);
 	weft__task_backlog_follow(queue);
 	if (backlog->status == -WEFT_EACCES || backlog->status == -WEFT_EUNREACHABLE)
 		return weft_set_error(-backlog->status, "cannot read config:%s: %s", queue->ns,

@@ -15,14 +15,25 @@ struct task_target {
 	bool has_declined; /* so its capabilities are known */
 	char capabilities[WEFT_TASK_TEXT_MAX + 1];
 };
+#define TASK_TARGETS_MAX 1024 /* as many as a name has instances */
+
+/* To the workers that have these capabilities. A route uses only some instances, so one route for all might miss them. */
+struct task_route {
+	struct weft_list link;
+	struct weft_route *route;
+	uint64_t busy_pass; /* the last pass that found all its workers busy */
+	unsigned int task_count;
+	char capabilities[WEFT_TASK_TEXT_MAX + 1];
+};
 
 struct submission {
 	struct weft_list link; /* unused, or waiting for a worker */
 	struct task_submitter *submitter;
 	struct task_copy copy;
+	struct task_route *route; /* filtered by its capabilities, or NULL */
 	struct task_target *target;
 	uint64_t due_ns, local_until_ns;
-	uint64_t declined; /* a bit for each target that lacks its input */
+	uint64_t declined; /* a bit for each target that lacks its input, modulo 64 */
 	char error[WEFT_TASK_TEXT_MAX + 1];
 };
 
@@ -33,9 +44,12 @@ struct task_submitter {
 	unsigned int pending, storing, dead_letters;
 	int status; /* for the next flush */
 	char error[WEFT_ERROR_BYTES];
-	struct weft_route *route;
+	struct weft_list routes;
+	struct task_route *unfiltered; /* NULL before the first fast task */
+	uint64_t pass;                 /* counts the passes over the waiting tasks */
 	struct weft_timer tick;
-	struct task_target targets[WEFT_ROUTE_SENDERS_MAX];
+	unsigned int route_count, target_count;
+	struct task_target targets[TASK_TARGETS_MAX];
 	struct submission submissions[];
 };
 
@@ -43,6 +57,7 @@ struct task_submitter {
 void weft__task_submission_end(struct submission *submission, int status);
 /* dispatch.c */
 int weft__task_dispatch_open(struct task_submitter *submitter);
+void weft__task_route_put(struct submission *submission);
 void weft__task_dispatch(struct submission *submission);
 
 #endif
