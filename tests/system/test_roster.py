@@ -17,7 +17,7 @@ from harness import SOURCE, eventually
 from topic_helpers import account, numbers, publish, subscribe
 
 MISSING = "ab" * 32
-NOT_FOUND, UNREACHABLE = 3, 5
+NOT_FOUND, UNREACHABLE, PARTIAL = 3, 5, 6
 CLONE = "has a copy of the data directory of a running member"
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 
@@ -203,9 +203,14 @@ def test_answers_about_all_hosts_name_a_host_that_the_overlay_has_never_seen(clu
     partial = cache(second, "broadcast", blob, "--timeout", "20s", check=False)
     assert partial.returncode == UNREACHABLE and "missing on h3" in partial.stderr
     assert_gets(first, blob, path, "--local")
+    events = second.run("weft", "events", "query", "--timeout", "20s", check=False)
+    assert events.returncode == PARTIAL and "host h3 is missing" in events.stderr
+    second.start("weft", "events", "tail").expect("cannot read the events of h3")
     if not mirrors:
         first.run("weft", "raft", "remove", "h3")
         eventually(lambda: cache(second, "get", MISSING, check=False).returncode == NOT_FOUND)
+        for host in first, second:  # the overlay of the first still lists h3
+            succeed(host, "events", "query")
 
 
 @pytest.mark.full

@@ -16,9 +16,9 @@ struct member_state {
 	enum weft_overlay_state state;
 };
 
-static void print_name(const struct weft_overlay_member *member, void *stream)
+static void print_name(const struct weft_mesh_host *host, void *stream)
 {
-	fwrite(member->name, strlen(member->name) + 1, 1, stream);
+	fwrite(host->name, strlen(host->name) + 1, 1, stream);
 }
 
 int weft__event_service_list_hosts(const struct weft_event_service *service, struct weft_rx *rx)
@@ -31,9 +31,9 @@ int weft__event_service_list_hosts(const struct weft_event_service *service, str
 	if (!stream)
 		return -WEFT_ENOMEM;
 	if (service->mesh)
-		weft_mesh_members(service->mesh, print_name, stream);
+		weft_mesh_roster(service->mesh, print_name, stream);
 	else
-		print_name(&(struct weft_overlay_member){.name = weft_node_name(service->node)}, stream);
+		print_name(&(struct weft_mesh_host){.name = weft_node_name(service->node)}, stream);
 	rc = fclose(stream) == 0 ? weft_reply(rx, names, len_bytes) : -WEFT_ENOMEM;
 	free(names);
 	return rc;
