@@ -63,6 +63,28 @@ def test_it_stops_when_a_former_member_calls_and_can_keep_its_new_cluster(networ
 
 
 @pytest.mark.full
+@pytest.mark.parametrize("was_joined", [False, True])
+def test_after_a_restart_it_stops_for_a_former_member_unless_others_have_joined(network: Network,
+                                                                                was_joined: bool) -> None:
+    first, second, founder, other = form(network)
+    other.kill()
+    wipe(first, founder)
+    founder = start(first, "--founders", 1, "--voters", 1)
+    assert takes(first, "new")
+    if was_joined:
+        third = network.host()
+        joined = start(third, "--voters", 1, seed=first)
+        assert takes(third, "joined")
+        joined.kill()
+        first.run("weft", "raft", "remove", third.name, "--timeout", "30s")
+    founder.kill()
+    founder = start(first, "--founders", 1, "--voters", 1)
+    start(second, "--voters", 1)
+    founder.expect("belongs to another cluster" if was_joined else FENCED)
+    assert not was_joined or takes(first, "after")
+
+
+@pytest.mark.full
 def test_it_stops_when_a_silent_seed_answers_and_then_joins_that_cluster(network: Network) -> None:
     first, second, founder, other = form(network)
     hand_over(first, second, founder)
@@ -128,5 +150,5 @@ def test_an_established_cluster_is_not_stopped_by_a_seed_that_has_founded_anothe
     assert takes(second, "new")
     founder = start(first, "--founders", 1, seed=second)
     other.expect(FENCED)
-    founder.expect(f"refuses {second.name}, which belongs to another cluster")
+    founder.expect("belongs to another cluster")  # it "waits" or "refuses", depending on whether it serves yet
     assert takes(first, "after")

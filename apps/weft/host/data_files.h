@@ -8,7 +8,7 @@
 
 /* Patterns for fnmatch(3) with FNM_EXTMATCH. */
 #define RAFT_PATTERN \
-	"@(identity?(.draft)|+([0-9]).@(wal|snapshot|draft|mark)|admitted|recovered|superseded-*|revoked-*|forked-*)"
+	"@(identity?(.draft)|+([0-9]).@(wal|snapshot|draft|mark)|admitted|recovered|superseded-*|revoked-*|forked-*|alone-*)"
 #define DATA_PATTERN "@(" RAFT_PATTERN "|lock|lease|access-rules|replicated-data*|had-*|cache|set-aside-*)"
 #define TLS_PATTERN "@(ca.@(key|crt|crl)|tls.@(key|crt)|servers|cluster|first-token|auto-renew|lock)"
 #define STORE_IDENTITY_FILE "identity" /* `weft restore` writes it last */

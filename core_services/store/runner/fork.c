@@ -3,8 +3,9 @@
  * A lone founder cannot tell a lost disk from its first start, and a first start must not wait for hosts that come later. So it
  * founds a cluster, and fences itself if it then meets another of the same name that a seed belongs to, or that lists it as a member.
  * Any other stranger proves nothing. Once members have joined, the new cluster is probably intended, so a host that returns with an
- * old disk only causes the problem that every refused peer raises. After a restart, the other cluster may as well be the newer or an
- * abandoned one, so the founder then stops only for a leader that still counts it as a member.
+ * old disk only causes the problem that every refused peer raises. A marker records across restarts that none has joined yet. Without
+ * it, the other cluster may as well be an abandoned one, so the founder stops only for a leader that still counts it as a member.
+ * A seed counts only until the founder restarts, because a seed that has founded a cluster meanwhile looks the same.
  */
 #include "raft/message.h"
 #include "runner/runner.h"
@@ -101,14 +102,28 @@ static bool ask_seeds(struct replica *replica)
 	return joining->founded == FOUNDED_SEEDS_SILENT;
 }
 
+void weft__fork_note_founding(struct replica *replica, bool has_heard_seeds)
+{
+	replica->joining.founded = has_heard_seeds ? FOUNDED_SEEDS_HEARD : FOUNDED_SEEDS_SILENT;
+	if (weft__marker_create(replica, MARKER_ALONE, replica->raft_opts.group) < 0)
+		weft_log(WEFT_LOG_WARN, "member", "%s; remove the setting founders before weftd restarts",
+			 weft_last_error());
+	if (!has_heard_seeds)
+		weft_log(WEFT_LOG_WARN, "member",
+			 "founded a cluster although seeds have not answered: it will stop if they turn out to have one");
+}
+
 bool weft__fork_review(struct replica *replica, uint64_t now_ns)
 {
 	bool asks_seeds;
 
 	if (!weft__joining_is_founder(replica))
 		return false;
-	if (!is_lone_founder(replica)) /* for good, since a member that leaves may found a cluster of its own */
+	/* For good, since a member that leaves may found a cluster of its own. */
+	if (!is_lone_founder(replica) && replica->joining.founded != FOUNDED_EARLIER) {
 		replica->joining.founded = FOUNDED_EARLIER;
+		weft__marker_remove(replica, MARKER_ALONE, replica->raft_opts.group);
+	}
 	asks_seeds = replica->joining.founded == FOUNDED_SEEDS_SILENT && replica->opts.data_dir && ask_seeds(replica);
 	if (replica->peers.is_offline)
 		return false;
@@ -128,6 +143,8 @@ bool weft__fork_review(struct replica *replica, uint64_t now_ns)
 
 bool weft__fork_restore(struct replica *replica)
 {
+	if (replica->raft && weft__marker_exists(replica, MARKER_ALONE, replica->raft_opts.group))
+		replica->joining.founded = FOUNDED_SEEDS_HEARD;
 	if (!replica->raft || !weft__marker_exists(replica, MARKER_FORKED, replica->raft_opts.group))
 		return false;
 	fence(replica);

@@ -246,11 +246,7 @@ void weft__joining_review(struct replica *replica, uint64_t now_ns)
 	    (heard_all || now_ns > joining->began_ns + SEEDS_NS)) {
 		begin_cluster(replica);
 		if (replica->raft && replica->opts.founders == 1)
-			joining->founded = heard_all ? FOUNDED_SEEDS_HEARD : FOUNDED_SEEDS_SILENT;
-		if (replica->raft && replica->opts.founders == 1 && !heard_all)
-			weft_log(
-				WEFT_LOG_WARN, "member",
-				"founded a cluster although seeds have not answered: it will stop if they turn out to have one");
+			weft__fork_note_founding(replica, heard_all);
 	}
 	if (now_ns < joining->greet_ns)
 		return;

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Empty files in the data directory, which keep a fenced member offline after a restart.
+ * Empty files in the data directory, which carry what a member knows about fencing across a restart.
  */
 #include "runner/runner.h"
 #include "storage/directory.h"
@@ -33,9 +33,14 @@ bool weft__marker_exists(const struct replica *replica, const char *prefix, uint
 	return replica->opts.data_dir && open_marker(replica, prefix, id, MARKER_FIND) == 0;
 }
 
+int weft__marker_create(const struct replica *replica, const char *prefix, uint64_t id)
+{
+	return replica->opts.data_dir ? open_marker(replica, prefix, id, MARKER_CREATE) : 0;
+}
+
 void weft__marker_save(const struct replica *replica, const char *prefix, uint64_t id)
 {
-	if (replica->opts.data_dir && open_marker(replica, prefix, id, MARKER_CREATE) < 0)
+	if (weft__marker_create(replica, prefix, id) < 0)
 		weft_log(WEFT_LOG_WARN, "member", "%s; do not restart weftd before `weft repair`", weft_last_error());
 }
 

@@ -55,7 +55,7 @@ struct joining {
 	uint64_t resume_ns; /* until then it leaves overloaded seeds alone */
 	uint64_t absence_mean_ns;
 	unsigned int backoffs;
-	/* What a lone founder knows about the cluster that this process has founded: see fork.c. */
+	/* What a lone founder knows about the cluster that it has founded: see fork.c. */
 	enum { FOUNDED_EARLIER, FOUNDED_SEEDS_SILENT, FOUNDED_SEEDS_HEARD } founded;
 	bool was_admitted;
 	bool is_removed;       /* a leader has said so, and it has not served since */
@@ -362,6 +362,7 @@ bool weft__superseded_restore(struct replica *replica);
 void weft__fork_hear_raft(struct replica *replica, const char *name, const void *data, size_t len_bytes);
 /* For a greeting that does not fit: fences a lone founder if it shows that the cluster existed already. */
 void weft__fork_hear_greeting(struct replica *replica, struct peer *peer, const Pb__PeerMessage *message);
+void weft__fork_note_founding(struct replica *replica, bool has_heard_seeds);
 /* Greets those who may know of such a cluster. Returns whether it still needs the seeds. */
 bool weft__fork_review(struct replica *replica, uint64_t now_ns);
 /* Returns whether the member stays offline, because it was fenced before its restart. */
@@ -369,6 +370,8 @@ bool weft__fork_restore(struct replica *replica);
 
 /* markers.c. The prefixes are in weft_internal/superseded.h. Without a data directory, no marker exists. */
 bool weft__marker_exists(const struct replica *replica, const char *prefix, uint64_t id);
+int weft__marker_create(const struct replica *replica, const char *prefix, uint64_t id);
+/* For a marker that keeps the member offline. Warns if it cannot be created. */
 void weft__marker_save(const struct replica *replica, const char *prefix, uint64_t id);
 void weft__marker_remove(const struct replica *replica, const char *prefix, uint64_t id);
 
