@@ -67,6 +67,22 @@ def test_the_only_log_is_kept_and_a_backup_brings_the_cluster_back(cluster: Clus
 
 
 @pytest.mark.full
+def test_a_mirror_joins_under_its_name_after_a_restore_with_a_new_ca(cluster: Cluster) -> None:
+    hosts = h1, mirror = cluster.up(2, voters=1, mirrors=1)
+    succeed(h1, "config", "get", "-n", "weft", "mirrors/h2")
+    succeed(h1, "backup", "backup")
+    data_dir = path_of(h1, "data_dir")
+    for host in hosts:
+        weft(host, "leave", "--force")
+    data_dir.parent.mkdir(parents=True, exist_ok=True)
+    h1.run("weft", "restore", "backup", "--name", "h1", "--data-dir", data_dir)
+    cluster.token = None
+    for host in hosts:
+        cluster.start(host)
+    await_healthy(hosts)
+
+
+@pytest.mark.full
 def test_survivors_follow_a_recovery_unless_they_have_newer_changes(cluster: Cluster) -> None:
     hosts = h1, h2, h3, behind = cluster.up(4)
     assert "second one" in weft(h1, "repair", "--recover", status=4).stderr

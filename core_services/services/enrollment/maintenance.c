@@ -11,6 +11,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 #include <weft/log.h>
+#include <weft_internal/roster_keys.h>
 
 /* Takes the request. Each server gets one attempt. */
 static int ask_servers(const struct enrollment_host *host, json_t *request, json_t **reply)
@@ -34,7 +35,16 @@ static int remove_file(const struct enrollment_host *host, const char *name)
 
 /* ---- the first start ---- */
 
-/* A store that was restored from a backup has the records of an earlier CA. */
+/* An error is harmless, because the leader drops these mirrors after a minute. Until then their names are taken. */
+static void delete_mirrors(struct enrollment_records *records)
+{
+	const struct weft_config_op op = {.action = WEFT_CONFIG_DELETE_PREFIX, .path = ROSTER_MIRRORS_FOLDER};
+	const struct weft_config_txn txn = {.ns = ROSTER_NAMESPACE, .ops = &op, .op_count = 1};
+
+	(void)weft_config_commit(records->control, &txn, records->deadline_ns, NULL);
+}
+
+/* A store that was restored from a backup has the records and the mirrors of an earlier CA. */
 static int store_first_records(const struct enrollment_host *host, struct enrollment_records *records)
 {
 	char path[PATH_MAX], key[RECORDS_PATH_BYTES], *text = NULL, *certificate = NULL;
@@ -46,6 +56,7 @@ static int store_first_records(const struct enrollment_host *host, struct enroll
 
 	rc = rc ?: token_parse(text, &token) ?: weft__file_read(file_path(host->tls_dir, "tls.crt", path), &certificate);
 	if (rc == 0) {
+		delete_mirrors(records);
 		ops[1].value = weft_value_string(certificate);
 		rc = records_commit(records, &ops[0], 1, NULL, 0, false)
 			     ?: records_commit(records, &ops[1], 1, NULL, 0, false);
