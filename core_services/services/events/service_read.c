@@ -187,6 +187,34 @@ static bool allows_types(const struct weft_event_service *service, const char *t
 	return true;
 }
 
+struct host_search {
+	uint64_t id;
+	bool is_unreachable;
+};
+
+static void match_host(const struct weft_mesh_host *host, void *user)
+{
+	struct host_search *search = user;
+
+	search->is_unreachable |= host->id == search->id && host->state == WEFT_MESH_UNREACHABLE;
+}
+
+static void copy_name(const struct weft_overlay_member *member, void *name)
+{
+	snprintf(name, WEFT_NAME_MAX + 1, "%s", member->name);
+}
+
+/* Just after this host or that one has started, the roster lists it before the overlay does. It has the grace time to appear. */
+static bool is_awaited(const struct weft_mesh *mesh, uint64_t host)
+{
+	struct host_search search = {.id = host};
+	char name[WEFT_NAME_MAX + 1];
+
+	if (mesh && !weft_mesh_find(mesh, host, copy_name, name))
+		weft_mesh_roster(mesh, match_host, &search);
+	return search.is_unreachable;
+}
+
 static void forward(struct weft_event_service *service, struct pending_read *pending)
 {
 	struct events_read *read = &pending->read;
@@ -199,7 +227,7 @@ static void forward(struct weft_event_service *service, struct pending_read *pen
 		     ? weft_mesh_send(service->mesh, read->host, WEFT_EVENT_MESH_SERVICE, read, events_read_size(read))
 		     : -WEFT_EUNREACHABLE;
 	if (rc < 0)
-		fail_read(service, pending, rc);
+		fail_read(service, pending, is_awaited(service->mesh, read->host) ? -WEFT_EAGAIN : rc);
 	else
 		sweep_later(service, pending);
 }
@@ -224,11 +252,6 @@ int weft__event_service_read(struct weft_event_service *service, struct weft_rx 
 }
 
 /* ---- from another host ---- */
-
-static void copy_name(const struct weft_overlay_member *member, void *name)
-{
-	snprintf(name, WEFT_NAME_MAX + 1, "%s", member->name);
-}
 
 static void take_read(struct weft_event_service *service, const struct weft_overlay_message *message, uint64_t cookie)
 {
