@@ -206,11 +206,26 @@ def test_answers_about_all_hosts_name_a_host_that_the_overlay_has_never_seen(clu
     events = second.run("weft", "events", "query", "--timeout", "20s", check=False)
     assert events.returncode == PARTIAL and "host h3 is missing" in events.stderr
     second.start("weft", "events", "tail").expect("cannot read the events of h3")
+    assert ask(second, "stats", "--all-hosts", "weft_raft_term")["missing"].count("h3") == 1
     if not mirrors:
         first.run("weft", "raft", "remove", "h3")
         eventually(lambda: cache(second, "get", MISSING, check=False).returncode == NOT_FOUND)
         for host in first, second:  # the overlay of the first still lists h3
             succeed(host, "events", "query")
+
+
+@pytest.mark.full
+def test_metrics_name_a_stopped_host_and_events_wait_for_one_that_is_starting(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    cluster.stop(second)
+    await_states([first], {"h1": "alive", "h2": "left"})
+    assert ask(first, "stats", "--all-hosts", "weft_raft_term")["missing"] == ["h2"]
+
+    cluster.restart(first)
+    query = first.start("weft", "events", "query", "weft.member.started", "--timeout", "60s")
+    succeed(first, "events", "query", "--host", "h1")
+    cluster.start(second)
+    assert query.wait() == 0
 
 
 @pytest.mark.full

@@ -6,7 +6,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* The query goes through the overlay, so it knows nothing of members outside it, such as those of version 0.1.0. */
+static bool has_name(const json_t *names, const json_t *name)
+{
+	for (size_t i = 0; i < json_array_size(names); i++)
+		if (json_equal(json_array_get(names, i), name))
+			return true;
+	return false;
+}
+
+/* The query goes through the overlay, so it may know nothing of members outside it, such as those of version 0.1.0. */
 static int add_unasked(const struct cluster *cluster, json_t *missing)
 {
 	json_t *table, *member;
@@ -17,9 +25,10 @@ static int add_unasked(const struct cluster *cluster, json_t *missing)
 		return rc;
 	json_array_foreach(json_object_get(table, "members"), i, member) {
 		const char *state = text_field(member, "state");
+		json_t *name = json_object_get(member, "name");
 
-		if (strcmp(state, "no-overlay") == 0 || strcmp(state, "unknown") == 0)
-			json_array_append(missing, json_object_get(member, "name"));
+		if ((strcmp(state, "no-overlay") == 0 || strcmp(state, "unknown") == 0) && !has_name(missing, name))
+			json_array_append(missing, name);
 	}
 	json_decref(table);
 	return 0;
@@ -30,8 +39,8 @@ int stats_ask_cluster(const struct cluster *cluster, const struct weft_metrics_q
 {
 	json_t *reply, *answer;
 	int rc = overlay_query(cluster,
-			       json_pack("{ss ss s{ss* ss* ss*}}", "op", "query", "kind", "metrics", "request", "match",
-					 query->match, "by", query->by, "without", query->without),
+			       json_pack("{ss ss sb s{ss* ss* ss*}}", "op", "query", "kind", "metrics", "roster", true,
+					 "request", "match", query->match, "by", query->by, "without", query->without),
 			       &reply);
 
 	if (rc < 0)
