@@ -32,8 +32,7 @@ void raft_recovery_warn(const struct weft_storage_report *report)
 		fprintf(stderr,
 			"- Its entries after index %" PRIu64 " take effect, whether they were acknowledged or not.\n",
 			report->commit_index);
-	fputs("- Revisions and fencing tokens of lost changes are given out a second time.\n"
-	      "- Old members that reach this one STOP serving. Out of its reach, or if another is recovered, there can be TWO clusters.\n",
+	fputs("- Old members that reach this one STOP serving. Out of its reach, or if another is recovered, there can be TWO clusters.\n",
 	      stderr);
 	for (size_t i = 0; i < report->member_count; i++)
 		if (report->members[i].id != report->id)
