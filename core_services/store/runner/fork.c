@@ -109,8 +109,9 @@ void weft__fork_note_founding(struct replica *replica, bool has_heard_seeds)
 		weft_log(WEFT_LOG_WARN, "member", "%s; remove the setting founders before weftd restarts",
 			 weft_last_error());
 	if (!has_heard_seeds)
-		weft_log(WEFT_LOG_WARN, "member",
-			 "founded a cluster although seeds have not answered: it will stop if they turn out to have one");
+		weft_log(
+			WEFT_LOG_WARN, "member",
+			"founded a cluster although seeds have not answered: it will stop if they turn out to have one");
 }
 
 bool weft__fork_review(struct replica *replica, uint64_t now_ns)
