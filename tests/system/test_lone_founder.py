@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A host with `founders: 1` and an empty disk stops when it meets the cluster that it has lost."""
 import shutil
+import signal
 
 import pytest
 
@@ -148,7 +149,10 @@ def test_an_established_cluster_is_not_stopped_by_a_seed_that_has_founded_anothe
     founder.kill()
     other = start(second, "--founders", 1, seed=first)
     assert takes(second, "new")
+    other.popen.send_signal(signal.SIGSTOP)  # or the founder's first greeting may fence it before it has answered
     founder = start(first, "--founders", 1, seed=second)
+    founder.expect("is serving")
+    other.popen.send_signal(signal.SIGCONT)
     other.expect(FENCED)
-    founder.expect("belongs to another cluster")  # it "waits" or "refuses", depending on whether it serves yet
+    founder.expect(f"refuses {second.name}, which belongs to another cluster")
     assert takes(first, "after")
