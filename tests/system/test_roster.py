@@ -223,7 +223,7 @@ def test_metrics_name_a_stopped_host_and_events_wait_for_one_that_is_starting(cl
 
     cluster.restart(first)
     query = first.start("weft", "events", "query", "weft.member.started", "--timeout", "60s")
-    succeed(first, "events", "query", "--host", "h1")
+    eventually(lambda: "h2 is missing" in first.run("weft", "events", "query", "--timeout", "1s", check=False).stderr)
     cluster.start(second)
     assert query.wait() == 0
 
