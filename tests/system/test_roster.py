@@ -12,7 +12,7 @@ import time
 import pytest
 
 from cache_helpers import assert_gets, cache, put, random_file
-from cluster import all_alive, ask, await_states, states, succeed
+from cluster import Cluster, all_alive, ask, await_states, states, succeed
 from harness import SOURCE, eventually
 from topic_helpers import account, numbers, publish, subscribe
 
@@ -226,6 +226,27 @@ def test_metrics_name_a_stopped_host_and_events_wait_for_one_that_is_starting(cl
     eventually(lambda: "h2 is missing" in first.run("weft", "events", "query", "--timeout", "1s", check=False).stderr)
     cluster.start(second)
     assert query.wait() == 0
+
+
+@pytest.mark.full
+def test_a_subscription_does_not_poll_an_absent_host_and_reads_it_when_it_returns(cluster: Cluster) -> None:
+    def requests() -> int:
+        lines = succeed(first, "stats", "weft_channel_received_messages_total").splitlines()
+        return sum(int(line.split()[1]) for line in lines if "channel=weft.events " in line)
+
+    first, away = cluster.up(2, "--grace", "1s", voters=1)
+    cluster.kill(away)
+    cluster.restart(first)
+    tail = first.start("weft", "events", "tail", "app.*")
+    tail.expect("cannot read the events of h2")
+    began, before = time.monotonic(), requests()
+    assert before
+    time.sleep(3)
+    assert requests() - before <= 2 * (time.monotonic() - began) + 3  # the list of hosts, and the reads of h1
+    cluster.start(away)
+    away.await_cluster()
+    succeed(away, "events", "emit", "app.returned")
+    tail.expect("app.returned")
 
 
 @pytest.mark.full

@@ -45,6 +45,7 @@ struct host_reader {
 	uint64_t end;                    /* of the store at the first page; 0 before that */
 	bool is_exact;                   /* position is from the host, and not the subscription's start */
 	bool is_listed, is_done;
+	bool is_absent;         /* the roster lists it, but the overlay does not */
 	uint64_t listed_age_ns; /* of the subscription, when a later list than the first added the host; else 0 */
 	struct {
 		enum start_search step;

@@ -5,7 +5,7 @@
  *   kind    sent as   body                  reply
  *   EMIT    message   records
  *   FLUSH   request                         int32 status, then the text of an error
- *   HOSTS   request                         the members' names, each with a zero byte
+ *   HOSTS   request                         the roster's names, each with a zero byte
  *   READ    request   struct events_read    PAGE: struct events_page, then records
  *
  * A READ of another host travels over the overlay, and so does its PAGE. The host that is read keeps nothing between pages.
@@ -27,6 +27,9 @@
 #define EVENTS_READ_TIMEOUT_NS (EVENTS_WAIT_NS + 4000 * EVENTS_MS)
 
 enum events_kind { EVENTS_EMIT = 1, EVENTS_FLUSH, EVENTS_HOSTS, EVENTS_READ, EVENTS_PAGE };
+
+/* An entry in the reply to HOSTS: the overlay lacks the next host. Programs up to 0.4.0 skip it as an invalid name. */
+#define EVENTS_HOST_ABSENT "?"
 
 #define EVENTS_AFTER_IS_TIME 1 /* the status of a READ whose `after` is a time by the wall clock */
 #define EVENTS_FLUSH_SYNC 1    /* the status of a FLUSH that waits for a disk sync; weftd up to 0.4.0 ignores it */

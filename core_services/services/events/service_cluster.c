@@ -16,9 +16,24 @@ struct member_state {
 	enum weft_overlay_state state;
 };
 
-static void print_name(const struct weft_mesh_host *host, void *stream)
+struct host_list {
+	const struct weft_mesh *mesh;
+	FILE *stream;
+};
+
+static void ignore_member(const struct weft_overlay_member *member, void *user)
 {
-	fwrite(host->name, strlen(host->name) + 1, 1, stream);
+	(void)member;
+	(void)user;
+}
+
+static void print_name(const struct weft_mesh_host *host, void *user)
+{
+	const struct host_list *list = user;
+
+	if (list->mesh && !weft_mesh_find(list->mesh, host->id, ignore_member, NULL))
+		fwrite(EVENTS_HOST_ABSENT, sizeof EVENTS_HOST_ABSENT, 1, list->stream);
+	fwrite(host->name, strlen(host->name) + 1, 1, list->stream);
 }
 
 int weft__event_service_list_hosts(const struct weft_event_service *service, struct weft_rx *rx)
@@ -26,14 +41,15 @@ int weft__event_service_list_hosts(const struct weft_event_service *service, str
 	char *names = NULL;
 	size_t len_bytes;
 	FILE *stream = open_memstream(&names, &len_bytes);
+	struct host_list list = {service->mesh, stream};
 	int rc;
 
 	if (!stream)
 		return -WEFT_ENOMEM;
 	if (service->mesh)
-		weft_mesh_roster(service->mesh, print_name, stream);
+		weft_mesh_roster(service->mesh, print_name, &list);
 	else
-		print_name(&(struct weft_mesh_host){.name = weft_node_name(service->node)}, stream);
+		print_name(&(struct weft_mesh_host){.name = weft_node_name(service->node)}, &list);
 	rc = fclose(stream) == 0 ? weft_reply(rx, names, len_bytes) : -WEFT_ENOMEM;
 	free(names);
 	return rc;

@@ -185,6 +185,8 @@ static void read_host(struct host_reader *host)
 
 	if (host->call || host->is_done || !host->is_listed || subscription->is_closed)
 		return;
+	if (host->is_absent && host->status) /* the list of hosts shows its return, so it needs no retries */
+		return;
 	if (now_ns < host->retry_ns) {
 		wake_by(subscription, host->retry_ns);
 		return;
@@ -239,15 +241,19 @@ static void on_page(struct weft_rx *reply, int status, void *user)
 
 static int take_hosts(struct weft_event_subscription *subscription, const char *names, size_t len_bytes)
 {
+	bool follows_mark = false;
+
 	for (size_t i = 0; i < subscription->host_count; i++)
 		subscription->hosts[i]->is_listed = false;
 	for (size_t at = 0, len; at < len_bytes; at += len + 1) {
 		char name[WEFT_NAME_MAX + 1] = "";
 		size_t known_count = subscription->host_count;
+		bool is_absent = follows_mark;
 		struct host_reader *host;
 
 		len = strnlen(names + at, MIN(len_bytes - at, WEFT_NAME_MAX));
 		memcpy(name, names + at, len);
+		follows_mark = strcmp(name, EVENTS_HOST_ABSENT) == 0;
 		if (!weft__event_type_is_valid(name)) /* the same characters */
 			continue;
 		host = weft__subscription_host(subscription, name);
@@ -256,6 +262,7 @@ static int take_hosts(struct weft_event_subscription *subscription, const char *
 		if (subscription->has_hosts && subscription->host_count > known_count)
 			host->listed_age_ns = age_ns(subscription);
 		host->is_listed = true;
+		host->is_absent = is_absent;
 	}
 	subscription->has_hosts = true;
 	return 0;
