@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A host with `founders: 1` and an empty disk stops when it meets the cluster that it has lost."""
 import shutil
+import signal
 
 import pytest
 
@@ -60,6 +61,28 @@ def test_it_stops_when_a_former_member_calls_and_can_keep_its_new_cluster(networ
     marker.unlink()
     start(first)
     assert takes(first, "new")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("was_joined", [False, True])
+def test_after_a_restart_it_stops_for_a_former_member_unless_others_have_joined(network: Network,
+                                                                                was_joined: bool) -> None:
+    first, second, founder, other = form(network)
+    other.kill()
+    wipe(first, founder)
+    founder = start(first, "--founders", 1, "--voters", 1)
+    assert takes(first, "new")
+    if was_joined:
+        third = network.host()
+        joined = start(third, "--voters", 1, seed=first)
+        assert takes(third, "joined")
+        joined.kill()
+        first.run("weft", "raft", "remove", third.name, "--timeout", "30s")
+    founder.kill()
+    founder = start(first, "--founders", 1, "--voters", 1)
+    start(second, "--voters", 1)
+    founder.expect("belongs to another cluster" if was_joined else FENCED)
+    assert not was_joined or takes(first, "after")
 
 
 @pytest.mark.full
@@ -126,7 +149,10 @@ def test_an_established_cluster_is_not_stopped_by_a_seed_that_has_founded_anothe
     founder.kill()
     other = start(second, "--founders", 1, seed=first)
     assert takes(second, "new")
+    other.popen.send_signal(signal.SIGSTOP)  # or the founder's first greeting may fence it before it has answered
     founder = start(first, "--founders", 1, seed=second)
+    founder.expect("is serving")
+    other.popen.send_signal(signal.SIGCONT)
     other.expect(FENCED)
     founder.expect(f"refuses {second.name}, which belongs to another cluster")
     assert takes(first, "after")

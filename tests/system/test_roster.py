@@ -12,12 +12,12 @@ import time
 import pytest
 
 from cache_helpers import assert_gets, cache, put, random_file
-from cluster import all_alive, ask, await_states, states, succeed
+from cluster import Cluster, all_alive, ask, await_states, states, succeed
 from harness import SOURCE, eventually
 from topic_helpers import account, numbers, publish, subscribe
 
 MISSING = "ab" * 32
-NOT_FOUND, UNREACHABLE = 3, 5
+NOT_FOUND, UNREACHABLE, PARTIAL = 3, 5, 6
 CLONE = "has a copy of the data directory of a running member"
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT, WAIT_ALL = 17, 0x4206, 0x4207, 0x40000000
 
@@ -203,9 +203,50 @@ def test_answers_about_all_hosts_name_a_host_that_the_overlay_has_never_seen(clu
     partial = cache(second, "broadcast", blob, "--timeout", "20s", check=False)
     assert partial.returncode == UNREACHABLE and "missing on h3" in partial.stderr
     assert_gets(first, blob, path, "--local")
+    events = second.run("weft", "events", "query", "--timeout", "20s", check=False)
+    assert events.returncode == PARTIAL and "host h3 is missing" in events.stderr
+    second.start("weft", "events", "tail").expect("cannot read the events of h3")
+    assert ask(second, "stats", "--all-hosts", "weft_raft_term")["missing"].count("h3") == 1
     if not mirrors:
         first.run("weft", "raft", "remove", "h3")
         eventually(lambda: cache(second, "get", MISSING, check=False).returncode == NOT_FOUND)
+        for host in first, second:  # the overlay of the first still lists h3
+            succeed(host, "events", "query")
+
+
+@pytest.mark.full
+def test_metrics_name_a_stopped_host_and_events_wait_for_one_that_is_starting(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    cluster.stop(second)
+    await_states([first], {"h1": "alive", "h2": "left"})
+    assert ask(first, "stats", "--all-hosts", "weft_raft_term")["missing"] == ["h2"]
+
+    cluster.restart(first)
+    query = first.start("weft", "events", "query", "weft.member.started", "--timeout", "60s")
+    eventually(lambda: "h2 is missing" in first.run("weft", "events", "query", "--timeout", "1s", check=False).stderr)
+    cluster.start(second)
+    assert query.wait() == 0
+
+
+@pytest.mark.full
+def test_a_subscription_does_not_poll_an_absent_host_and_reads_it_when_it_returns(cluster: Cluster) -> None:
+    def requests() -> int:
+        lines = succeed(first, "stats", "weft_channel_received_messages_total").splitlines()
+        return sum(int(line.split()[1]) for line in lines if "channel=weft.events " in line)
+
+    first, away = cluster.up(2, "--grace", "1s", voters=1)
+    cluster.kill(away)
+    cluster.restart(first)
+    tail = first.start("weft", "events", "tail", "app.*")
+    tail.expect("cannot read the events of h2")
+    began, before = time.monotonic(), requests()
+    assert before
+    time.sleep(3)
+    assert requests() - before <= 2 * (time.monotonic() - began) + 3  # the list of hosts, and the reads of h1
+    cluster.start(away)
+    away.await_cluster()
+    succeed(away, "events", "emit", "app.returned")
+    tail.expect("app.returned")
 
 
 @pytest.mark.full
