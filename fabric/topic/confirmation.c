@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A host that is out of touch with the store may not know a new recording. So messages that match no recording and have no
- * subscriber count as flushed only once weftd has confirmed the list. Subscribers exempt a stream, because topics must go on
- * working without the store. They do not exempt a producer's, which expects a recording, or any on a host that has never served.
+ * A host that is out of touch with the store may not know a new recording. So messages that match no recording count as flushed
+ * only once weftd has confirmed the list. Topics must go on working without the store, so a stream that has subscribers leaves an
+ * unrecorded marker instead, from which a new recording learns of its loss. That does not suffice for a producer's stream, which
+ * expects a recording, or on a host that has never served.
  */
 #include "topic/protocol.h"
 
 #include <weft_internal/replay_topics.h>
 
 #define LEASE_NS UINT64_C(100000000) /* of a status. Creating a recording waits for longer than this */
+#define PROBE_NS UINT64_C(250000000) /* for which a stream with subscribers waits for the next status */
 
 static struct topic_peer *find_bridge(const struct topic_core *core)
 {
@@ -18,12 +20,17 @@ static struct topic_peer *find_bridge(const struct topic_core *core)
 	return NULL;
 }
 
+static bool may_leave_marker(const struct topic_core *core, const struct topic_stream *stream)
+{
+	return stream->readers_opened && !stream->producer.id && !core->list.has_just_joined;
+}
+
+/* A session may notice an outage long after it began, so only a flush spares earlier messages the marker. */
 static bool needs_confirmation(const struct topic_core *core, const struct topic_stream *stream)
 {
-	bool is_exempt = stream->readers_opened && !stream->producer.id && !core->list.has_just_joined;
+	uint64_t end = may_leave_marker(core, stream) ? stream->confirmation.flushed_end : stream->confirmation.end;
 
-	return stream->next > topic_max(stream->confirmation.end, 1) && !stream->recording.matches && !is_exempt &&
-	       !weft__is_replay_topic(stream->topic);
+	return stream->next > topic_max(end, 1) && !stream->recording.matches && !weft__is_replay_topic(stream->topic);
 }
 
 /* Whether the cluster may have had a recording at that time which the list lacks. */
@@ -37,6 +44,23 @@ static bool may_lack_recording(const struct topic_core *core, const struct topic
 	    !topic_says(bridge, TOPIC_STATUS_RECORDINGS | TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE))
 		return false; /* this version has no recordings */
 	return core->recordings || topic_says(bridge, TOPIC_STATUS_STALE);
+}
+
+/* Returns whether the marker settles the flush, or may yet do so. */
+static bool try_marker(struct topic_core *core, struct topic_stream *stream)
+{
+	uint64_t deadline_ns = core->list.asked_ns + PROBE_NS;
+
+	if (topic_is_awaited(core, stream))
+		return true;
+	if (core->list.is_current && core->now_ns < deadline_ns) {
+		topic_wake_at(core, stream, deadline_ns);
+		return true;
+	}
+	if (core->list.mark && !core->list.mark(core, stream))
+		return false;
+	stream->confirmation.state = TOPIC_CONFIRMED;
+	return true;
 }
 
 /* The grace time counts for the whole session, so that each further flush in a long outage fails at once. */
@@ -53,7 +77,8 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 	bridge = find_bridge(core);
 	if (!may_lack_recording(core, bridge, part->began_ns)) {
 		if (!topic_is_awaited(core, stream)) /* or a weftd may yet be found */
-			*part = (struct topic_stream_confirmation){TOPIC_CONFIRMED, .end = stream->next};
+			*part = (struct topic_stream_confirmation){TOPIC_CONFIRMED, .end = stream->next,
+								   .flushed_end = stream->next};
 		return;
 	}
 	if (!core->list.asked_ns) {
@@ -61,6 +86,8 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 		if (bridge && core->list.is_current)
 			topic_request(core, bridge, TOPIC_DUE_PROBE);
 	}
+	if (may_leave_marker(core, stream) && try_marker(core, stream))
+		return;
 	deadline_ns = topic_after(core->list.asked_ns, topic_max(TOPIC_FIRST_ANSWER_NS,
 								 bridge ? bridge->liveness.grace_ns : core->grace_ns));
 	if (core->now_ns >= deadline_ns)
@@ -84,7 +111,7 @@ void weft__topic_confirmation_update(struct topic_core *core, bool is_current)
 {
 	if (core->list.is_current && !is_current)
 		WEFT_LIST_FOR_EACH(at, &core->streams)
-			if (!needs_confirmation(core, TOPIC_STREAM(at)))
+			if (!needs_confirmation(core, TOPIC_STREAM(at)) || may_leave_marker(core, TOPIC_STREAM(at)))
 				TOPIC_STREAM(at)->confirmation.end = TOPIC_STREAM(at)->next;
 	core->list.is_current = is_current;
 	if (core->list.asked_ns)

@@ -5,6 +5,7 @@
 #include "topic/endpoint.h"
 
 #include "topic/bridge.h"
+#include "topic/recordings_file.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -443,6 +444,7 @@ int weft__topic_endpoint_start(struct topic_endpoint *endpoint)
 	weft__topic_core_init(&endpoint->core, worker, seed);
 	endpoint->core.on_finished = weft__topic_discovery_on_finished;
 	endpoint->core.is_awaited = weft__topic_discovery_holds;
+	endpoint->core.list.mark = weft__topic_recordings_mark;
 	endpoint->snapshot_fd = -1;
 	weft_list_init(&endpoint->connections);
 	weft_list_init(&endpoint->wills);

@@ -9,10 +9,10 @@
 
 #include "topic/protocol.h"
 
+#include <weft_internal/replay_topics.h>
+
 #define TOPIC_LOSS_ANY UINT64_MAX /* the filter of unknown topics */
 
-/* The filter of a topic or a pattern. */
-uint64_t weft__topic_loss_filter(const char *pattern);
 /* Sends the peer a notice as soon as it can be reached. It merges with an older one. */
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter);
 /* Tells this session's subscriptions, or the peers that this bridge forwards to, that the peer's messages may be missing. */

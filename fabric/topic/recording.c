@@ -372,8 +372,8 @@ static void decode_string(struct weft__decoder *in, char *out, size_t size_bytes
 		memcpy(out, bytes, len);
 }
 
-bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in,
-				    enum topic_recordings_source source)
+/* NULL: it is malformed, or memory is short. */
+static struct topic_recordings *decode_list(struct weft__decoder *in, enum topic_recordings_source source)
 {
 	uint64_t count = weft__decode_uint(in, 1);
 	struct topic_recordings *list = count <= WEFT_RECORDINGS_MAX ? new_list(count, source) : NULL;
@@ -383,8 +383,28 @@ bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decode
 		decode_string(in, list->items[i].name, sizeof list->items[i].name);
 		decode_string(in, list->items[i].pattern, sizeof list->items[i].pattern);
 	}
-	if (list && !in->failed)
-		return adopt(core, list) == 0;
+	if (!in->failed)
+		return list;
 	free(list);
-	return false;
+	return NULL;
+}
+
+bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in,
+				    enum topic_recordings_source source)
+{
+	struct topic_recordings *list = decode_list(in, source);
+
+	return list && adopt(core, list) == 0;
+}
+
+bool weft__topic_recordings_cover(struct weft__decoder *in, const char *topic)
+{
+	struct topic_recordings *list = decode_list(in, TOPIC_FROM_FILE);
+	bool is_found = false;
+
+	for (unsigned int i = 0; list && i < list->count; i++)
+		is_found |= weft__topic_is_valid(list->items[i].pattern, true) &&
+			    weft__topic_matches(list->items[i].pattern, topic);
+	free(list);
+	return is_found;
 }

@@ -1,8 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/recordings_file.h"
 
+#include "topic/bridge.h"
+
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft_internal/replay_topics.h>
 #include <weft_internal/saved_recordings.h>
 
 #define SIGNATURE "WFTRECS\1" /* the last byte is the version */
@@ -11,6 +14,7 @@
 #define FILE_BYTES \
 	(SIGNATURE_BYTES + 2 + WEFT_RECORDINGS_MAX * (3 + WEFT_NAME_MAX + WEFT_TOPIC_NAME_MAX) + 4 * USERS_MAX)
 #define RELOAD_NS UINT64_C(1000000000)
+#define MARK_NS UINT64_C(100000000) /* for which a session assumes that its markers still exist */
 
 /* The optional flags after the list. The users whom weftd admits follow them, unless it may admit any. */
 enum { HAS_PEERS = 1, HAS_JUST_JOINED = 2 };
@@ -89,17 +93,29 @@ static unsigned int read_flags(const struct topic_domain *domain, uid_t owner, s
 	return !in.failed && has_access(domain, owner, &in) ? flags : 0;
 }
 
-/* Returns false if the file is damaged. */
-static bool read_file(struct topic_core *core, const struct topic_domain *domain, int fd, bool takes_list)
+/* Gives a buffer to be freed, and sets *in to what follows the signature. NULL: the file is damaged. */
+static uint8_t *read_content(int fd, struct weft__decoder *in)
 {
 	uint8_t *buffer = malloc(FILE_BYTES); /* a callback may be reading the endpoint's own */
 	ssize_t len = buffer ? read(fd, buffer, FILE_BYTES) : -1;
+
+	if (len < (ssize_t)SIGNATURE_BYTES || memcmp(buffer, SIGNATURE, SIGNATURE_BYTES) != 0) {
+		free(buffer);
+		return NULL;
+	}
+	*in = (struct weft__decoder){buffer + SIGNATURE_BYTES, (size_t)len - SIGNATURE_BYTES, false};
+	return buffer;
+}
+
+/* Returns false if the file is damaged. */
+static bool read_file(struct topic_core *core, const struct topic_domain *domain, int fd, bool takes_list)
+{
+	struct weft__decoder in;
+	uint8_t *buffer = read_content(fd, &in);
 	struct stat file;
-	bool is_valid = len >= (ssize_t)SIGNATURE_BYTES && memcmp(buffer, SIGNATURE, SIGNATURE_BYTES) == 0 &&
-			fstat(fd, &file) == 0;
+	bool is_valid = buffer && fstat(fd, &file) == 0;
 
 	if (is_valid) {
-		struct weft__decoder in = {buffer + SIGNATURE_BYTES, (size_t)len - SIGNATURE_BYTES, false};
 		unsigned int flags = read_flags(domain, file.st_uid, in);
 
 		core->list.is_saved = flags & HAS_PEERS;
@@ -133,4 +149,52 @@ void weft__topic_recordings_load(struct topic_endpoint *endpoint)
 		endpoint->reload_ns = WEFT_NEVER;
 	}
 	close(fd);
+}
+
+static bool is_in_saved_list(const struct topic_domain *domain, const char *topic)
+{
+	char path[SAVED_RECORDINGS_PATH_BYTES];
+	int fd = weft__saved_recordings_open(domain->id, domain->dir, domain->uids, domain->uid_count, path);
+	struct weft__decoder in;
+	uint8_t *buffer = fd >= 0 ? read_content(fd, &in) : NULL;
+	bool is_found = buffer && weft__topic_recordings_cover(&in, topic);
+
+	free(buffer);
+	if (fd >= 0)
+		close(fd);
+	return is_found;
+}
+
+/* weftd saves a new list and then reads the markers. A session does the reverse, so at least one of them sees the other's change. */
+bool weft__topic_recordings_mark(struct topic_core *core, const struct topic_stream *stream)
+{
+	const struct topic_endpoint *endpoint = WEFT_CONTAINER_OF(core, struct topic_endpoint, core);
+	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
+	uint64_t filter = weft__topic_loss_filter(stream->topic);
+
+	if (core->now_ns >= core->list.marked_ns + MARK_NS) {
+		core->list.marked_filter = 0;
+		core->list.marked_ns = core->now_ns;
+	}
+	if (core->list.marked_filter & filter)
+		return true;
+	if (weft__unrecorded_markers_add(domain->id, domain->dir, filter) < 0)
+		weft_log(WEFT_LOG_WARN, "fallback", "a new recording may lack topic %s without a report: %s",
+			 stream->topic, weft_last_error());
+	if (is_in_saved_list(domain, stream->topic))
+		return false;
+	core->list.marked_filter |= filter;
+	return true;
+}
+
+uint64_t weft__topic_bridge_unrecorded(struct weft_topic_bridge *bridge, bool clears)
+{
+	uint64_t filter = 0;
+
+	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
+		const struct topic_domain *domain = &bridge->endpoint.listeners[zone].domain;
+
+		filter |= weft__unrecorded_markers_read(domain->id, domain->dir, clears);
+	}
+	return filter;
 }

@@ -14,6 +14,9 @@
 
 #define SHARED_DIR "/var/tmp"           /* any user can write there, and it survives a reboot */
 #define SYSTEM_DATA_DIR "/var/lib/weft" /* its owner runs the system's weftd */
+#define LIST "recordings"
+#define MARKERS "unrecorded"
+#define MARKERS_MODE 01777 /* all users add markers, and the owner can delete them */
 #define PREFIX_BYTES 40
 #define PATH_BYTES SAVED_RECORDINGS_PATH_BYTES
 #define OPEN_FLAGS (O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
@@ -46,27 +49,27 @@ static uint64_t network_namespace(void)
 }
 
 /* Of the names in the shared directory. Their ends are random, or another user could take a name first. */
-static void shared_prefix(uint64_t domain, const char *dir, char out[PREFIX_BYTES])
+static void shared_prefix(const char *kind, uint64_t domain, const char *dir, char out[PREFIX_BYTES])
 {
 	uint64_t scope = *dir ? weft_siphash((const uint64_t[2]){0}, dir, strlen(dir)) : network_namespace();
 
-	snprintf(out, PREFIX_BYTES, "weft-recordings-%016" PRIx64 "-", domain + scope);
+	snprintf(out, PREFIX_BYTES, "weft-%s-%016" PRIx64 "-", kind, domain + scope);
 }
 
 /* A container sees only this one. */
-static void runtime_path(uint64_t domain, const char *dir, char out[PATH_BYTES])
+static void runtime_path(const char *kind, uint64_t domain, const char *dir, char out[PATH_BYTES])
 {
-	snprintf(out, PATH_BYTES, "%s/@%016" PRIx64 "@recordings", dir, domain);
+	snprintf(out, PATH_BYTES, "%s/@%016" PRIx64 "@%s", dir, domain, kind);
 }
 
-/* The next regular file with that prefix. */
-static bool next_shared(DIR *shared, const char *prefix, char path[PATH_BYTES], struct stat *file)
+/* The next file of that type with that prefix. */
+static bool next_shared(DIR *shared, const char *prefix, mode_t type, char path[PATH_BYTES], struct stat *file)
 {
 	for (const struct dirent *entry; shared && (entry = readdir(shared));) {
 		if (strncmp(entry->d_name, prefix, strlen(prefix)) != 0)
 			continue;
 		snprintf(path, PATH_BYTES, SHARED_DIR "/%s", entry->d_name);
-		if (lstat(path, file) == 0 && S_ISREG(file->st_mode))
+		if (lstat(path, file) == 0 && (file->st_mode & S_IFMT) == type)
 			return true;
 	}
 	return false;
@@ -121,7 +124,7 @@ static int write_shared(const char *prefix, const void *data, size_t len_bytes)
 	struct stat file;
 	int rc = 0;
 
-	while (!is_saved && next_shared(shared, prefix, newest, &file))
+	while (!is_saved && next_shared(shared, prefix, S_IFREG, newest, &file))
 		is_saved = file.st_uid == geteuid() && touch_if_equal(newest, data, len_bytes);
 	if (!is_saved) {
 		snprintf(newest, sizeof newest, SHARED_DIR "/%sXXXXXX", prefix);
@@ -131,7 +134,7 @@ static int write_shared(const char *prefix, const void *data, size_t len_bytes)
 	if (!shared)
 		return rc;
 	rewinddir(shared);
-	while (is_saved && next_shared(shared, prefix, path, &file))
+	while (is_saved && next_shared(shared, prefix, S_IFREG, path, &file))
 		if (file.st_uid == geteuid() && strcmp(path, newest) != 0)
 			rc = delete_file(path) ?: rc;
 	closedir(shared);
@@ -148,14 +151,141 @@ static int write_runtime(const char *path, const void *data, size_t len_bytes)
 	return touch_if_equal(path, data, len_bytes) ? 0 : create(draft, path, data, len_bytes);
 }
 
+/* Iterates over a domain's directories of markers. A container sees only the last, and only the others outlast a reboot. */
+struct marker_dirs {
+	DIR *shared;
+	char prefix[PREFIX_BYTES], runtime[PATH_BYTES];
+	DIR *current;
+	char path[PATH_BYTES];
+	bool is_own;
+};
+
+static void begin_marker_dirs(struct marker_dirs *dirs, uint64_t domain, const char *dir)
+{
+	*dirs = (struct marker_dirs){.shared = opendir(SHARED_DIR)};
+	shared_prefix(MARKERS, domain, dir, dirs->prefix);
+	if (*dir)
+		runtime_path(MARKERS, domain, dir, dirs->runtime);
+}
+
+static bool open_marker_dir(struct marker_dirs *dirs)
+{
+	int fd = open(dirs->path, OPEN_FLAGS | O_DIRECTORY);
+	struct stat file;
+
+	dirs->is_own = fd >= 0 && fstat(fd, &file) == 0 && file.st_uid == geteuid();
+	dirs->current = fd >= 0 ? fdopendir(fd) : NULL;
+	if (fd >= 0 && !dirs->current)
+		close(fd);
+	return dirs->current;
+}
+
+/* Call it until it returns false, which closes everything. */
+static bool next_marker_dir(struct marker_dirs *dirs)
+{
+	struct stat file;
+
+	if (dirs->current)
+		closedir(dirs->current);
+	while (next_shared(dirs->shared, dirs->prefix, S_IFDIR, dirs->path, &file))
+		if (open_marker_dir(dirs))
+			return true;
+	if (dirs->shared)
+		closedir(dirs->shared);
+	dirs->shared = NULL;
+	memcpy(dirs->path, dirs->runtime, PATH_BYTES);
+	*dirs->runtime = '\0';
+	return *dirs->path && open_marker_dir(dirs);
+}
+
+static uint64_t read_markers(DIR *markers, bool clears)
+{
+	uint64_t filter = 0;
+
+	for (const struct dirent *entry; (entry = readdir(markers));) {
+		filter |= strtoull(entry->d_name, NULL, 16);
+		if (clears && *entry->d_name != '.')
+			(void)unlinkat(dirfd(markers), entry->d_name, 0);
+	}
+	return filter;
+}
+
+uint64_t weft__unrecorded_markers_read(uint64_t domain, const char *dir, bool clears)
+{
+	struct marker_dirs dirs;
+	uint64_t filter = 0;
+
+	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);)
+		filter |= dirs.is_own ? read_markers(dirs.current, clears) : 0;
+	return filter;
+}
+
+/* A session cannot know which directory is its weftd's, so it writes to all. */
+int weft__unrecorded_markers_add(uint64_t domain, const char *dir, uint64_t filter)
+{
+	struct marker_dirs dirs;
+	bool is_added = false;
+	char name[17];
+	int rc = 0;
+
+	snprintf(name, sizeof name, "%016" PRIx64, filter);
+	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);) {
+		int fd = dirfd(dirs.current);
+
+		if (mknodat(fd, name, S_IFREG | 0444, 0) == 0 ? fsync(fd) == 0 : errno == EEXIST)
+			is_added = true;
+		else
+			rc = failed("write to", dirs.path);
+	}
+	return is_added ? 0 : rc;
+}
+
+static void delete_marker_dirs(uint64_t domain, const char *dir)
+{
+	struct marker_dirs dirs;
+
+	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);) {
+		if (!dirs.is_own)
+			continue;
+		read_markers(dirs.current, true);
+		(void)rmdir(dirs.path);
+	}
+}
+
+/* Also renews their times, as for the list. */
+static int create_marker_dirs(uint64_t domain, const char *dir)
+{
+	char runtime[PATH_BYTES], shared[PATH_BYTES];
+	struct marker_dirs dirs;
+	bool has_shared = false;
+	int rc = 0;
+
+	runtime_path(MARKERS, domain, dir, runtime);
+	if (*dir && mkdir(runtime, 0700) < 0 && errno != EEXIST)
+		rc = failed("create", runtime);
+	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);) {
+		if (!dirs.is_own)
+			continue;
+		has_shared |= strcmp(dirs.path, runtime) != 0;
+		if (fchmod(dirfd(dirs.current), MARKERS_MODE) < 0 || futimens(dirfd(dirs.current), NULL) < 0)
+			rc = failed("change", dirs.path);
+	}
+	snprintf(shared, sizeof shared, SHARED_DIR "/%sXXXXXX", dirs.prefix);
+	if (!has_shared && (!mkdtemp(shared) || chmod(shared, MARKERS_MODE) < 0))
+		rc = failed("create", shared);
+	return rc;
+}
+
 int weft__saved_recordings_write(uint64_t domain, const char *dir, const void *data, size_t len_bytes)
 {
 	char prefix[PREFIX_BYTES], path[PATH_BYTES];
-	int rc;
+	int rc = len_bytes ? create_marker_dirs(domain, dir) : 0;
 
-	shared_prefix(domain, dir, prefix);
-	runtime_path(domain, dir, path);
-	rc = write_shared(prefix, data, len_bytes);
+	if (!len_bytes)
+		delete_marker_dirs(domain, dir);
+	shared_prefix(LIST, domain, dir, prefix);
+	runtime_path(LIST, domain, dir, path);
+	rc = write_shared(prefix, data, len_bytes) ?: rc;
 	return (*dir ? write_runtime(path, data, len_bytes) : 0) ?: rc;
 }
 
@@ -187,12 +317,12 @@ int weft__saved_recordings_open(uint64_t domain, const char *dir, const uint32_t
 	DIR *shared;
 	int fd;
 
-	runtime_path(domain, dir, path);
+	runtime_path(LIST, domain, dir, path);
 	fd = *dir ? open(path, OPEN_FLAGS) : -1;
 	if (fd >= 0 || !(shared = opendir(SHARED_DIR)))
 		return fd;
-	shared_prefix(domain, dir, prefix);
-	while (next_shared(shared, prefix, candidate, &file)) {
+	shared_prefix(LIST, domain, dir, prefix);
+	while (next_shared(shared, prefix, S_IFREG, candidate, &file)) {
 		if (!(file.st_mode & S_IROTH) || file.st_mtime <= newest.st_mtime ||
 		    !is_trusted(&file, uids, uid_count))
 			continue;

@@ -131,8 +131,9 @@ struct topic_stream_recording {
 /* confirmation.c: whether a stream that is published here is known to have no recording. */
 struct topic_stream_confirmation {
 	enum { TOPIC_CONFIRMED, TOPIC_CONFIRMING, TOPIC_UNCONFIRMED } state;
-	uint64_t end;      /* the messages below need no copies of a recording that the session learns of later */
-	uint64_t began_ns; /* of the flush or close */
+	uint64_t end;         /* the messages below need no copies of a recording that the session learns of later */
+	uint64_t flushed_end; /* of the last flush that a current list has confirmed */
+	uint64_t began_ns;    /* of the flush or close */
 };
 
 /* memory.c */

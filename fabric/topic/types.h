@@ -366,6 +366,8 @@ struct topic_primaries {
 	uint64_t sessions[WEFT_RECORDINGS_MAX];
 };
 
+struct topic_core;
+
 /* How far the list of recordings can be trusted: see confirmation.c. */
 struct topic_list_state {
 	bool is_stale; /* of a bridge: see TOPIC_STATUS_STALE */
@@ -374,6 +376,10 @@ struct topic_list_state {
 	bool is_current;      /* as the bridge's last status has said, at confirmed_ns */
 	uint64_t confirmed_ns;
 	uint64_t asked_ns; /* since when streams have waited for such a status; 0: none has */
+	uint64_t marked_filter,
+		marked_ns; /* the unrecorded markers that the session has created lately, and since when */
+	/* Creates the stream's unrecorded marker. False: the saved list has a recording for it by now. May be NULL. */
+	bool (*mark)(struct topic_core *core, const struct topic_stream *stream);
 };
 
 /* A loss notice. It concerns the subscriptions that were open at until_ns, which may wrap: only ages are compared. */

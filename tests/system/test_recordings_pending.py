@@ -13,6 +13,8 @@ from topic_helpers import publish, subscribe
 pytestmark = pytest.mark.full
 CREATE = "weft", "topics", "recordings", "set", "orders", "t.>"
 LIST = "weft", "topics", "recordings", "ls"
+REPLAY = "weft", "sub", "--until-caught-up", "t.>"
+LOSS = "may have missed messages"
 
 
 def unconfirmed(host):
@@ -36,7 +38,8 @@ def test_creation_succeeds_with_a_warning_while_a_host_is_absent(cluster, networ
     assert warning in join(first).stderr
     assert unconfirmed(first) == [second.name] and warning in first.run(*LIST).stderr
     store(first, "t.b", "recorded\n")
-    assert drain(first) == "recorded\n"
+    incomplete = first.run(*REPLAY)
+    assert incomplete.stdout == "recorded\n" and "has not confirmed" in incomplete.stderr and LOSS not in incomplete.stderr
     publisher.send(2, 2)
     local.expect("t.a 2\n")
     network.block()
@@ -53,6 +56,72 @@ def test_creation_succeeds_with_a_warning_while_a_host_is_absent(cluster, networ
     assert first.run(*CREATE).stderr == first.run(*LIST).stderr == ""
 
 
+def markers(host):
+    return host.run("find", "/var/tmp", "-path", "*/weft-unrecorded-*/*", "-printf", "%f\n").stdout.split()
+
+
+@pytest.mark.parametrize("outage", ["killed", "starting", "paused", "cut off"])
+def test_readers_are_told_if_an_absent_host_has_published_on_their_topics(cluster, network, outage):
+    first, second = cluster.up(2, voters=1)
+    local = subscribe(second, ">")
+    second.run("weft", "pub", "u.a", input="before\n")
+    if outage in ("starting", "cut off"):
+        network.block((first, second))
+    if outage in ("killed", "starting"):
+        cluster.kill(second)
+    if outage == "starting":
+        cluster.start(second)
+    if outage == "paused":
+        second.member.popen.send_signal(signal.SIGSTOP)
+    other = first.start("weft", "topics", "record", "u.>", "--dir", "other", "--name", "other")
+    primary = join(first)
+    second.run("weft", "pub", "t.a", input="lost\n")
+    local.expect("t.a lost\n")
+    assert "0000080000000000" in markers(second), "all versions agree on the name"
+    other.expect(" as recorder ")
+    follower = subscribe(first, "t.>", "--from", "start")
+    member = first.start("weft", "sub", "t.>", "--group", "g")
+    cluster.kill(second)
+    network.block()
+    cluster.start(second)
+    follower.expect(LOSS)
+    member.expect(LOSS)
+    eventually(lambda: first.run("weft", "config", "ls", "-n", "weft.recordings").stdout.count("/") == 2, "only views remain")
+    assert primary.stop() == 0
+    join(first)
+    assert first.run(*REPLAY).stderr.count(LOSS) == 1
+    assert first.run("weft", "sub", "--until-caught-up", "u.>").stderr == ""
+
+
+def test_what_was_published_in_an_earlier_outage_is_no_loss(cluster):
+    first, second = cluster.up(2, voters=1)
+    before = len(markers(second))
+    subscribe(second, "t.a")
+    cluster.stop(second)
+    second.run("weft", "pub", "t.a", input="1\n")
+    assert len(markers(second)) > before
+    cluster.start(second)
+    eventually(lambda: len(markers(second)) <= before)
+    cluster.stop(second)
+    join(first)
+    cluster.start(second)
+    eventually(lambda: not unconfirmed(first))
+    assert drain(first) == ""
+
+
+def test_a_recording_that_is_created_again_reports_the_loss_too(cluster):
+    first, second = cluster.up(2, voters=1)
+    recorder = join(first)
+    first.run("weft", "topics", "recordings", "end", "orders")
+    subscribe(second, "t.a")
+    eventually(lambda: second.run("weft", "pub", "--timeout", "1s", "t.a", input="0\n", check=False).returncode == 0)
+    cluster.stop(second)
+    first.run(*CREATE)
+    second.run("weft", "pub", "t.a", input="lost\n")
+    cluster.start(second)
+    recorder.expect("may lack what a host published")
+
+
 def test_a_host_is_named_until_it_confirms_or_leaves(cluster):
     first, second, third = cluster.up(3, voters=1)
     cluster.stop(second)
@@ -63,8 +132,10 @@ def test_a_host_is_named_until_it_confirms_or_leaves(cluster):
     eventually(lambda: unconfirmed(first) == [second.name])
     cluster.stop(third)
     assert f"is not confirmed by {second.name}:" in first.run(*CREATE).stderr
+    assert LOSS not in first.run(*REPLAY).stderr
     weft(first, "leave", "--force", second.name)
     eventually(lambda: not unconfirmed(first))
+    eventually(lambda: LOSS in first.run(*REPLAY).stderr, "nobody can tell what the removed host has published")
 
 
 def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
@@ -74,4 +145,4 @@ def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
     assert "runs no overlay" in second.run(*CREATE).stderr
     join(first)
     store(first, "t.a", "1\n")
-    assert drain(first) == "1\n"
+    assert first.run(*REPLAY).stdout == "1\n"

@@ -8,8 +8,8 @@
  *     faults, format               for {"health": true}: see health.h; and the newest stored format that it knows
  *     rollback_obstacles           for {"rollback": true}: which of this host's files and settings version 0.2.0 refuses
  *
- * For {"recording": REVISION}, the answer is empty. A host counts as missing until its publishers know the recording that was
- * created at that revision.
+ * For {"recording": REVISION}, a host counts as missing until its publishers know the recording that was created at that revision.
+ * Its object then has only `unrecorded`, the filter of its unrecorded markers in hexadecimal.
  */
 #include "queries/host.h"
 
@@ -19,6 +19,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -89,8 +90,9 @@ void host_note_sparse_file(void *host)
 	mark(host, MARKER_SPARSE_FILE);
 }
 
-void host_note_recording(struct host_query_sources *host, uint64_t created)
+void host_note_recording(struct host_query_sources *host, uint64_t created, uint64_t unrecorded)
 {
+	atomic_store_explicit(&host->unrecorded, unrecorded, memory_order_relaxed);
 	if (created == atomic_load_explicit(&host->recording, memory_order_relaxed))
 		return;
 	atomic_store_explicit(&host->recording_ns, weft_clock_now(weft_clock_real()), memory_order_relaxed);
@@ -103,6 +105,13 @@ static bool knows_recording(const struct host_query_sources *host, uint64_t crea
 	return atomic_load_explicit(&host->recording, memory_order_acquire) >= created &&
 	       weft_clock_now(weft_clock_real()) >=
 		       atomic_load_explicit(&host->recording_ns, memory_order_relaxed) + SESSION_LEASE_NS;
+}
+
+static json_t *confirm_recording(const struct host_query_sources *host)
+{
+	uint64_t unrecorded = atomic_load_explicit(&host->unrecorded, memory_order_relaxed);
+
+	return json_pack("{s{so}}", host->access->member, "unrecorded", json_sprintf("%#" PRIx64, unrecorded));
 }
 
 /* Each append log has a seal, and version 0.2.0 opens none of them. */
@@ -178,7 +187,7 @@ static json_t *answer(const json_t *request, void *user)
 	json_t *own;
 
 	if (created)
-		return knows_recording(host, (uint64_t)created) ? json_object() : NULL;
+		return knows_recording(host, (uint64_t)created) ? confirm_recording(host) : NULL;
 	pthread_mutex_lock(&access->lock);
 	own = json_pack("{sI sb sI so*}", "rules_hash", (json_int_t)access->enforced_hash, "has_rules_file",
 			access->sets.file != NULL, "uid", (json_int_t)access->own_uid, "checks",

@@ -39,7 +39,7 @@ struct query {
 	struct weft_list branches; /* that have not replied */
 	bool awaits_self, is_merging, covers_roster, names_only_roster;
 	json_t *answers, *missing; /* the latter has ids */
-	json_int_t answered, down; /* the latter counts the hosts of the roster that were not asked */
+	json_int_t answered;
 };
 
 static json_t *id_json(uint64_t id)
@@ -203,8 +203,6 @@ static void finish(struct query *query)
 			 : json_incref(json_array_get(query->answers, 0));
 	result = json_pack("{so? sI so}", "answer", answer, "answered", query->answered, "missing",
 			   query->done ? missing_names(query) : json_incref(query->missing));
-	if (query->names_only_roster)
-		json_object_set_new(result, "down", json_integer(query->down));
 	weft_list_remove(&query->link);
 	weft_timer_cancel(queries->worker, &query->timer);
 	queries->running_count--;
@@ -396,7 +394,6 @@ int query_start(struct queries *queries, json_t *json, query_done_fn *done, void
 	if (query->names_only_roster) {
 		json_array_clear(query->missing);
 		weft_mesh_roster(queries->mesh, add_unasked, &targets);
-		query->down = (json_int_t)json_array_size(query->missing);
 	}
 	query->awaits_self = !targets.only || targets.has_self;
 	/* Two levels, as far as the fanout allows. */

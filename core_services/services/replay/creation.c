@@ -8,7 +8,9 @@
 #include <sys/param.h>
 #include <weft/log.h>
 
-#define WAIT_NS (2 * REPLAY_SECOND_NS)
+/* A host that is cut off takes its list of recordings for current for up to 3 s, and leaves no unrecorded markers meanwhile. */
+#define WAIT_NS (4 * REPLAY_SECOND_NS)
+#define SAVE_NS (2 * REPLAY_SECOND_NS)
 #define QUERY_NS REPLAY_SECOND_NS
 #define BACKOFF_MIN_NS (REPLAY_SECOND_NS / 20)
 #define BACKOFF_MAX_NS (2 * REPLAY_SECOND_NS)
@@ -48,11 +50,13 @@ static void save(struct recording_creation *creation, uint64_t deadline_ns)
 {
 	const struct weft_config_compare compare = {WEFT_CONFIG_IF_REVISION, creation->path,
 						    .revision = creation->entry->revision};
-	struct weft_config_op op = {.action = WEFT_CONFIG_DELETE, .path = creation->path};
-	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, &compare, 1, &op, 1, 0};
+	struct weft_config_op ops[] = {{.action = WEFT_CONFIG_DELETE, .path = creation->path},
+				       {WEFT_CONFIG_SET, creation->loss_path,
+					.value = weft_value_integer((int64_t)creation->entry->revision)}};
+	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, &compare, 1, ops, creation->has_loss ? 2 : 1, 0};
 
 	if (count_hosts(creation->hosts))
-		op = (struct weft_config_op){WEFT_CONFIG_SET, creation->path, .value = *creation->hosts};
+		ops[0] = (struct weft_config_op){WEFT_CONFIG_SET, creation->path, .value = *creation->hosts};
 	creation->is_save_due = false;
 	creation->save_ns = replay_now() + QUERY_NS;
 	/* After a failure, the next query finds the key outdated again. */
@@ -60,12 +64,45 @@ static void save(struct recording_creation *creation, uint64_t deadline_ns)
 			   : weft_config_commit_async(creation->control, &txn, creation->save_ns, NULL, NULL));
 }
 
+static bool has_host(const struct weft_value *hosts, const char *host)
+{
+	for (size_t i = 0, count = count_hosts(hosts); i < count; i++)
+		if (strcmp(weft_value_at(hosts, i).string, host) == 0)
+			return true;
+	return false;
+}
+
 static bool is_unconfirmed(const struct weft_value *stored, const char *host)
 {
-	for (size_t i = 0, count = count_hosts(stored); i < count; i++)
-		if (strcmp(weft_value_at(stored, i).string, host) == 0)
+	return stored->type != WEFT_VALUE_LIST || has_host(stored, host);
+}
+
+/* Nothing is promised until a creator has stored the list of unconfirmed hosts, or could have. */
+static bool is_being_created(const struct recording_creation *creation)
+{
+	return creation->entry && creation->entry->value.type != WEFT_VALUE_LIST && replay_now() < creation->wait_ns;
+}
+
+/* Whether an unconfirmed host has answered with a marker that fits the pattern, or has left the roster without an answer. */
+static bool finds_loss(const struct recording_creation *creation, const struct weft_value *answers,
+		       const struct weft_value *missing)
+{
+	const struct weft_value *stored = &creation->entry->value;
+	const char *host;
+
+	for (size_t i = 0; (host = weft_value_key(answers, i)); i++) {
+		struct weft_value answer = weft_value_at(answers, i), filter = weft_value_find(&answer, "unrecorded");
+
+		if (filter.type == WEFT_VALUE_STRING && strtoull(filter.string, NULL, 16) & creation->filter &&
+		    is_unconfirmed(stored, host))
 			return true;
-	return stored->type != WEFT_VALUE_LIST;
+	}
+	for (size_t i = 0, count = count_hosts(stored); i < count; i++) {
+		host = weft_value_at(stored, i).string;
+		if (!has_host(missing, host) && weft_value_find(answers, host).type != WEFT_VALUE_MAP)
+			return true;
+	}
+	return false;
 }
 
 /* A confirmation is final, so the stored list only shrinks, even if the recorders reach different hosts. */
@@ -95,17 +132,18 @@ static void ignore_null(const char *path, const char *message, void *user)
 
 static int take_reply(struct recording_creation *creation, const char *text)
 {
-	struct weft_value *reply, missing, down;
+	struct weft_value *reply, missing, answers;
 	int rc = weft_value_from_yaml_notes(text, strlen(text), "the answer of the hosts", NULL, ignore_null, NULL,
 					    &reply);
 
 	if (rc < 0)
 		return rc;
 	missing = weft_value_find(reply, "missing");
-	down = weft_value_find(reply, "down");
+	answers = weft_value_find(reply, "answer");
+	creation->has_loss = !is_being_created(creation) && finds_loss(creation, &answers, &missing);
 	rc = missing.type == WEFT_VALUE_LIST ? take_missing(creation, &missing)
 					     : weft_set_error(WEFT_EPROTO, "weftd has not asked the hosts");
-	if (down.type == WEFT_VALUE_INTEGER && (size_t)down.integer == count_hosts(&missing))
+	if (creation->entry->value.type == WEFT_VALUE_LIST) /* another creator has waited */
 		creation->wait_ns = 0;
 	weft_value_free(&reply);
 	return rc;
@@ -119,7 +157,9 @@ static void end_query(struct recording_creation *creation, int rc)
 		creation->wait_ns = 0;
 	creation->is_querying = false;
 	creation->backoff_ns = MIN(MAX(2 * creation->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
-	creation->query_ns = replay_now() + creation->backoff_ns;
+	/* A host that returns while the creator waits should not be named as unconfirmed. */
+	creation->query_ns = replay_now() + (is_being_created(creation) ? MIN(creation->backoff_ns, WAIT_NS / 10)
+									: creation->backoff_ns);
 }
 
 static void on_reply(int status, char *reply, void *user)
@@ -166,6 +206,7 @@ int weft__recording_pending_fetch(struct weft_control *control, const char *name
 static void begin_query(struct recording_creation *creation)
 {
 	struct weft_config_entry recording, *entry = NULL;
+	struct weft_value pattern;
 	char buffer[4096];
 	int rc = weft_config_get(creation->control, RECORDINGS_NAMESPACE, creation->name, WEFT_CONFIG_STALE, buffer,
 				 sizeof buffer, &recording);
@@ -187,6 +228,8 @@ static void begin_query(struct recording_creation *creation)
 		end_query(creation, rc);
 		return;
 	}
+	pattern = weft_value_find(&recording.value, "pattern");
+	creation->filter = weft__topic_loss_filter(pattern.type == WEFT_VALUE_STRING ? pattern.string : ">");
 	format_request(creation, recording.created);
 	creation->is_querying = true;
 	weft__members_request(creation->requester, creation->request, 0, replay_now() + 2 * QUERY_NS);
@@ -196,6 +239,7 @@ void weft__recording_creation_init(struct recording_creation *creation, const ch
 {
 	*creation = (struct recording_creation){CREATION_WAITING, .name = name, .wait_ns = replay_now() + WAIT_NS};
 	recording_pending_path(name, creation->path);
+	recording_loss_path(name, creation->loss_path);
 }
 
 /* deadline_ns: as in save. */
@@ -209,7 +253,8 @@ static void advance(struct recording_creation *creation, struct weft_control *co
 			warn(creation);
 		creation->state = CREATION_PENDING;
 	}
-	if (creation->state == CREATION_PENDING && creation->hosts && creation->is_save_due)
+	if (creation->state == CREATION_PENDING && creation->hosts && creation->is_save_due &&
+	    (has_all || !is_being_created(creation)))
 		save(creation, deadline_ns);
 	else if (creation->state != CREATION_COMPLETE && !creation->is_querying && replay_now() >= creation->query_ns)
 		begin_query(creation);
@@ -237,7 +282,7 @@ void weft__recording_creation_wait(struct weft_control *control, const char *nam
 	weft__recording_creation_init(&creation, name);
 	creation.wait_ns = MIN(creation.wait_ns, deadline_ns);
 	for (;;) {
-		advance(&creation, control, MIN(replay_now() + WAIT_NS, deadline_ns));
+		advance(&creation, control, MIN(replay_now() + SAVE_NS, deadline_ns));
 		if (creation.state != CREATION_WAITING)
 			break;
 		weft_worker_turn(weft_control_worker(control), replay_now() + POLL_NS);

@@ -2,14 +2,14 @@
 /*
  * Asks the hosts to confirm a new recording. A host that is cut off cannot know of it, and its topics must work without the store.
  * So the recording is pending until every host of the roster has confirmed it. Its creator waits briefly, and then warns.
+ * If a host has published meanwhile, or is removed before it can tell, a key asks the recorders to note a loss in the log.
  */
 #ifndef WEFT_REPLAY_CREATION_H
 #define WEFT_REPLAY_CREATION_H
 
 #include "replay/replication/config.h"
 
-/* Of a key that exists while the recording is pending. It is true at first, and then the list of the unconfirmed hosts. */
-#define PENDING_SUFFIX "/pending"
+#define LOSS_SUFFIX "/loss" /* of a key that exists until a replicated log has the note */
 
 struct recording_creation {
 	enum { CREATION_WAITING, CREATION_PENDING, CREATION_COMPLETE } state; /* the first ends with a warning */
@@ -19,10 +19,12 @@ struct recording_creation {
 	struct weft_config_entry *entry;     /* the key, when the last query began; or NULL */
 	struct weft_value *hosts;            /* the unconfirmed ones after the last answer, or NULL */
 	bool is_querying, is_save_due;
+	bool has_loss;                 /* by a host that `hosts` no longer has */
+	uint64_t filter;               /* of the recording's pattern */
 	uint64_t wait_ns;              /* when the wait ends */
 	uint64_t query_ns, backoff_ns; /* when the next query begins, and the pause before it */
 	uint64_t save_ns;              /* the deadline of the last change of the key */
-	char path[VIEW_PATH_BYTES], request[2048];
+	char path[VIEW_PATH_BYTES], loss_path[VIEW_PATH_BYTES], request[2048];
 	char error[200]; /* of the last query that failed, or "" */
 };
 
@@ -47,7 +49,14 @@ static inline bool recording_creation_is_busy(const struct recording_creation *c
 /* Returns path. */
 static inline const char *recording_pending_path(const char *name, char path[VIEW_PATH_BYTES])
 {
-	snprintf(path, VIEW_PATH_BYTES, "%s" PENDING_SUFFIX, name);
+	snprintf(path, VIEW_PATH_BYTES, "%s" RECORDING_PENDING_SUFFIX, name);
+	return path;
+}
+
+/* Returns path. */
+static inline const char *recording_loss_path(const char *name, char path[VIEW_PATH_BYTES])
+{
+	snprintf(path, VIEW_PATH_BYTES, "%s" LOSS_SUFFIX, name);
 	return path;
 }
 

@@ -139,6 +139,45 @@ static bool is_entry_outdated(const struct recorder_membership *membership)
 	return is_outdated;
 }
 
+/* One transaction deletes the first key and sets the second, so this order misses neither. */
+static void read_confirmation(struct recorder_membership *membership)
+{
+	struct recording_creation *creation = &membership->creation;
+	struct weft_config_entry entry;
+	char buffer[4096];
+	int rc = weft_config_get(membership->control, RECORDINGS_NAMESPACE, creation->path, WEFT_CONFIG_STALE, buffer,
+				 sizeof buffer, &entry);
+	bool has_hosts = (rc == 0 ? entry.value.type == WEFT_VALUE_LIST : rc != -WEFT_ENOENT) &&
+			 creation->state != CREATION_COMPLETE;
+
+	if (rc == 0 && entry.created != membership->pending_created) {
+		if (membership->pending_created || creation->state == CREATION_COMPLETE) { /* it was created again */
+			weft__recording_creation_close(creation);
+			weft__recording_creation_init(creation, membership->name);
+			creation->state = CREATION_PENDING;
+		}
+		membership->pending_created = entry.created;
+	}
+	rc = weft_config_get(membership->control, RECORDINGS_NAMESPACE, creation->loss_path, WEFT_CONFIG_STALE, buffer,
+			     sizeof buffer, &entry);
+	membership->loss_revision = rc == 0 ? entry.revision : 0;
+	membership->may_lack_messages = has_hosts || (rc == 0 && entry.revision != membership->noted_revision);
+}
+
+void weft__membership_settle_loss(struct recorder_membership *membership)
+{
+	const char *path = membership->creation.loss_path;
+	const struct weft_config_compare compare = {WEFT_CONFIG_IF_REVISION, path,
+						    .revision = membership->noted_revision};
+	const struct weft_config_op op = {.action = WEFT_CONFIG_DELETE, .path = path};
+	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, &compare, 1, &op, 1, 0};
+
+	if (!membership->loss_revision || replay_now() < membership->settle_ns)
+		return;
+	membership->settle_ns = replay_now() + JOIN_NS;
+	(void)weft_config_commit_async(membership->control, &txn, membership->settle_ns, NULL, NULL);
+}
+
 int weft__membership_poll(struct recorder_membership *membership)
 {
 	struct weft_worker *worker = weft_control_worker(membership->control);
@@ -156,6 +195,7 @@ int weft__membership_poll(struct recorder_membership *membership)
 			membership->review_ns = replay_now() + JOIN_NS;
 	}
 	weft__recording_creation_poll(&membership->creation, membership->control);
+	read_confirmation(membership);
 	rc = weft__stored_config_read(membership->control, membership->name, membership->pattern, &membership->stored);
 	return rc == -WEFT_EVERSION ? rc : 0;
 }

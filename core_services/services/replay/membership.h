@@ -21,7 +21,11 @@ struct recorder_membership {
 	char name[65], cluster[WEFT_NAME_MAX + 1], member[WEFT_NAME_MAX + 1];
 	enum { UNREGISTERED, REGISTERING, REGISTERED, REGISTRATION_DENIED } registration;
 	bool has_other_cluster, is_swapping;
-	uint64_t review_ns;
+	bool may_lack_messages;   /* a host has not confirmed the recording, or the log has yet to note its loss */
+	uint64_t pending_created; /* the revision that has created the last key for such hosts, or 0 */
+	uint64_t loss_revision;   /* of the key that asks for such a note, or 0 */
+	uint64_t noted_revision;  /* the owner sets it: the last for which it has added the note */
+	uint64_t review_ns, settle_ns;
 	uint64_t relisted_cluster, relist_ns; /* see weft__membership_relist: where it is done, and when to try again */
 };
 
@@ -35,6 +39,8 @@ void weft__membership_close(struct recorder_membership *membership);
 int weft__membership_poll(struct recorder_membership *membership);
 /* Adds the saved recorders that a restored store lacks, since they may have messages. False: `stored` does not have them yet. */
 bool weft__membership_relist(struct recorder_membership *membership, const struct replica_config *saved);
+/* Tries to delete the key of noted_revision. Call it once the note is committed. */
+void weft__membership_settle_loss(struct recorder_membership *membership);
 /* Tries a weft__stored_config_swap of `stored`. A later poll shows the result. */
 void weft__membership_propose(struct recorder_membership *membership, const struct replica_view *view);
 

@@ -75,6 +75,7 @@ enum replay_note_kind {
 	NOTE_CONTENT_END,     /* in a segment's first block: the log's content_end before that block */
 	NOTE_FULL_CHECKPOINT, /* the block lists all publishers since log_start, and no gap or downtime is open */
 	NOTE_LOG_START,       /* in a reply to a replay that starts at the end */
+	NOTE_UNCONFIRMED, /* in a reply: a host may not know of the recording, and the log cannot report its loss yet */
 };
 
 struct replay_note {

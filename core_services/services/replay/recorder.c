@@ -31,6 +31,20 @@ static int note_loss_notice(struct weft_recorder *recorder)
 	return recorder->membership.control ? 0 : weft__batch_add_note(&recorder->batch, &loss);
 }
 
+int weft__recorder_note_unrecorded(struct weft_recorder *recorder)
+{
+	struct recorder_membership *membership = &recorder->membership;
+	const struct replay_note loss = {NOTE_LOSS, .reason = WEFT_REPLAY_LOSS_DOWNTIME};
+
+	if (!membership->loss_revision || membership->loss_revision == membership->noted_revision)
+		return 0;
+	weft_log(WEFT_LOG_WARN, "fallback", "the recording %s may lack what a host published before it knew of it",
+		 membership->name);
+	membership->noted_revision = membership->loss_revision;
+	recorder->noted_block = recorder->source.log.end;
+	return weft__batch_add_note(&recorder->batch, &loss);
+}
+
 static int receive(struct weft_recorder *recorder, uint64_t deadline_ns)
 {
 	struct weft_subscriber *subscribers[2 + WEFT_RECORDERS_MAX] = {recorder->requests, recorder->messages};
@@ -213,6 +227,9 @@ static int step(struct weft_recorder *recorder, uint64_t deadline_ns)
 
 	if (rc == 0 && recorder->membership.control)
 		rc = weft__membership_poll(&recorder->membership);
+	if (rc == 0 && !recorder->peers.is_frozen)
+		rc = weft__recorder_note_unrecorded(recorder);
+	recorder->server.may_lack_messages = recorder->membership.may_lack_messages;
 	recorder->peers.control = recorder->membership.control;
 	weft__recorder_peers_ask_since(&recorder->peers, recorder->server.newest_ns);
 	rc = rc ?: weft__recorder_peers_poll(&recorder->peers);

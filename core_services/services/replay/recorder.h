@@ -32,14 +32,17 @@ struct weft_recorder {
 	struct consumer_lag lag;
 	char *path; /* of the directory; absolute */
 	uint64_t max_bytes, max_age_ns, segment_bytes;
-	uint64_t retry_ns; /* not 0 while the disk fails */
-	uint64_t marks_ns; /* when a block next gets marks */
+	uint64_t retry_ns;    /* not 0 while the disk fails */
+	uint64_t marks_ns;    /* when a block next gets marks */
+	uint64_t noted_block; /* the position of the block with the note for membership.noted_revision */
 	bool has_more;
 	int error; /* after which nothing more is acknowledged */
 	char why[512];
 };
 
 int weft__recorder_subscribe(struct weft_recorder *recorder);
+/* Adds a loss to the batch if the store asks for one: see creation.h. -WEFT_ENOMEM. */
+int weft__recorder_note_unrecorded(struct weft_recorder *recorder);
 /* Whether the last segment is too large for that many more bytes, or too old for a block of that time. */
 bool weft__recorder_is_segment_full(const struct weft_recorder *recorder, uint64_t len_bytes, uint64_t time_ns);
 /* Appends the batch, and leaves it unchanged. */

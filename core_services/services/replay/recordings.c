@@ -259,11 +259,12 @@ int weft_recording_forget(struct weft_control *control, const char *name, uint64
 
 int weft_recording_end(struct weft_control *control, const char *name, uint64_t deadline_ns)
 {
-	char path[VIEW_PATH_BYTES], pending[VIEW_PATH_BYTES];
+	char path[VIEW_PATH_BYTES], pending[VIEW_PATH_BYTES], loss[VIEW_PATH_BYTES];
 	const struct weft_config_op ops[] = {{WEFT_CONFIG_DELETE, .path = name},
+					     {WEFT_CONFIG_DELETE, .path = recording_loss_path(name ?: "", loss)},
 					     {WEFT_CONFIG_DELETE, .path = recording_pending_path(name ?: "", pending)},
 					     {WEFT_CONFIG_DELETE, .path = weft__view_path(name ?: "", path)}};
-	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, NULL, 0, ops, 3, 0};
+	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, NULL, 0, ops, 4, 0};
 	struct weft_config_result result;
 	int rc = weft__recording_check(name, 1) ?: weft_config_commit(control, &txn, deadline_ns, &result);
 

@@ -250,6 +250,8 @@ static int pass_recorded(struct weft_replay *replay)
 		replay->recorded_ns = record->note.time.wall_ns;
 	else if (record->note.kind == NOTE_LOG_START)
 		replay->log_start = record->note.log_start;
+	else if (record->note.kind == NOTE_UNCONFIRMED)
+		weft__selection_warn_unconfirmed(&replay->selection, pattern_of(replay));
 	else if (record->note.kind == NOTE_MARK)
 		weft__cursor_add_mark(cursor, &record->note.mark);
 	else if (record->type != REPLAY_NOTE && record->type != REPLAY_LATE &&

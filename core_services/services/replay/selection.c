@@ -124,3 +124,13 @@ void weft__selection_check_name(struct replay_selection *selection, uint64_t rec
 			"the cursor is from another log, which is replayed instead of the given recording: delete the cursor to change over");
 	selection->overridden = 0;
 }
+
+void weft__selection_warn_unconfirmed(struct replay_selection *selection, const char *pattern)
+{
+	if (!selection->has_warned_unconfirmed)
+		weft_log(
+			WEFT_LOG_WARN, "fallback",
+			"a host has not confirmed the recording of %s, so its messages may be missing: see `weft topics recordings ls`",
+			pattern);
+	selection->has_warned_unconfirmed = true;
+}

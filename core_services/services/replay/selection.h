@@ -12,7 +12,7 @@ struct replay_selection {
 	uint64_t overridden;   /* the hash of the name that was given beside a cursor, or 0 */
 	unsigned int retries;  /* of the request, counted from 1 at the first rejected answer */
 	unsigned int unlisted; /* consecutive checks that have not found the recording */
-	bool has_warned;
+	bool has_warned, has_warned_unconfirmed;
 };
 
 enum selection_verdict {
@@ -32,5 +32,7 @@ bool weft__selection_has_ended(struct replay_selection *selection, struct weft_t
 			       uint64_t recording);
 /* Warns once if a cursor has led to another recording than the one that was named. */
 void weft__selection_check_name(struct replay_selection *selection, uint64_t recording);
+/* Warns once that the recording has unconfirmed hosts. */
+void weft__selection_warn_unconfirmed(struct replay_selection *selection, const char *pattern);
 
 #endif

@@ -238,6 +238,9 @@ static void serve(struct replay_server *server, struct replay_client *client, ui
 	if (rc == 0 && client->request.flags & REPLAY_NOTES && reply.query.since_ns == UINT64_MAX)
 		rc = weft__fetch_add_note(out, client->position.place,
 					  &(struct replay_note){NOTE_LOG_START, .log_start = recording_start(log)});
+	if (rc == 0 && server->may_lack_messages && client->request.flags & REPLAY_NOTES &&
+	    !(client->request.flags & (REPLAY_FOLLOWS | REPLAY_PEER)))
+		rc = weft__fetch_add_note(out, client->position.place, &(struct replay_note){.kind = NOTE_UNCONFIRMED});
 	empty_bytes = out->len_bytes;
 	if (rc == 0 && (client->source == server->source || !first.is_replicated))
 		rc = fetch(server, client, deadline_ns);

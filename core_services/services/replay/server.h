@@ -14,6 +14,7 @@ struct replay_server {
 	struct replay_source *legacy; /* this recorder's log from before the changeover, for its cursors; or NULL */
 	bool is_repairing;            /* the index of latest messages may lack some */
 	bool has_ended;               /* its recording has, so it takes over no replay from another log */
+	bool may_lack_messages;       /* see recorder_membership */
 	bool is_backup;               /* it answers only the requests that name it */
 	struct replay_mark marks[WEFT_RECORDERS_MAX]; /* as of the end of the log */
 	struct weft_list clients;

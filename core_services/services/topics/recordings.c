@@ -10,14 +10,19 @@
 #include <weft_internal/replay_topics.h>
 
 #define PREFIX RECORDINGS_NAMESPACE "/"
+#define KEYS_MAX (4 * WEFT_RECORDINGS_MAX)
 #define KEY_BYTES 2048                  /* holds any key, or the search would not advance */
 #define SAVE_NS UINT64_C(3600000000000) /* or a cleaner of /var/tmp would take the saved list for unused */
+#define SETTLE_NS UINT64_C(4000000000)  /* for which the member serves before it deletes unrecorded markers */
+#define CLEAR_NS UINT64_C(60000000000)  /* a session also leaves a marker if weftd is only slow to answer */
 
+/* Call it after the bridge has saved the list: see weft__topic_recordings_mark. */
 static void set_newest_applied(struct daemon_recordings *recordings, uint64_t created)
 {
 	recordings->newest_applied = created;
 	if (recordings->host_query)
-		host_note_recording(recordings->host_query, created);
+		host_note_recording(recordings->host_query, created,
+				    created ? weft__topic_bridge_unrecorded(recordings->bridge, false) : 0);
 }
 
 void recordings_set_ready(struct daemon_recordings *recordings, struct host_query_sources *host_query)
@@ -40,6 +45,9 @@ static void apply(struct weft_work_item *item, unsigned int events)
 	weft__topic_bridge_set_store(recordings->bridge,
 				     recordings->has_peers && (recordings->is_enrolled || list->count),
 				     recordings->is_current);
+	if (recordings->is_clear_due && weft__topic_bridge_unrecorded(recordings->bridge, true))
+		set_newest_applied(recordings, recordings->newest_applied);
+	recordings->is_clear_due = false;
 	if (!recordings->is_list_due) {
 		pthread_mutex_unlock(&recordings->lock);
 		return;
@@ -129,9 +137,7 @@ static void read_list(const struct weft_member *member, struct recording_list *l
 	bool has_all = true;
 
 	memset(list, 0, sizeof *list);
-	for (int i = 0;
-	     i <= 4 * WEFT_RECORDINGS_MAX && weft_member_config_next(member, PREFIX, after, key, sizeof key) == 0;
-	     i++) {
+	for (int i = 0; i <= KEYS_MAX && weft_member_config_next(member, PREFIX, after, key, sizeof key) == 0; i++) {
 		bool is_view = strchr(key + strlen(PREFIX), '/'); /* only recorders read those */
 		bool is_read = !is_view && list->count < WEFT_RECORDINGS_MAX &&
 			       read_recording(member, key + strlen(PREFIX), &list->items[list->count]);
@@ -157,7 +163,55 @@ static void note_peer(const char *name, const char *address, bool has_overlay, v
 	*(bool *)has_peers |= *address != '\0';
 }
 
-void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member)
+static bool may_name(const struct weft_member *member, const char *path, const char *host)
+{
+	struct weft_config_entry entry;
+	char buffer[16384];
+
+	if (weft_member_config_get(member, RECORDINGS_NAMESPACE, path, buffer, sizeof buffer, &entry) < 0 ||
+	    entry.value.type != WEFT_VALUE_LIST)
+		return true;
+	for (size_t i = 0; weft_value_at(&entry.value, i).type == WEFT_VALUE_STRING; i++)
+		if (strcmp(weft_value_at(&entry.value, i).string, host) == 0)
+			return true;
+	return false;
+}
+
+/* Whether a recording may still ask this host for its unrecorded markers. */
+static bool is_unconfirmed(const struct weft_member *member, const char *host)
+{
+	char key[KEY_BYTES], after[KEY_BYTES] = "";
+
+	for (int i = 0; i <= KEYS_MAX && weft_member_config_next(member, PREFIX, after, key, sizeof key) == 0; i++) {
+		const char *path = key + strlen(PREFIX);
+
+		if (strcmp(strchrnul(path, '/'), RECORDING_PENDING_SUFFIX) == 0 && may_name(member, path, host))
+			return true;
+		stpcpy(after, key);
+	}
+	return false;
+}
+
+/* A member that serves knows each recording whose creation has returned, because that outlasts the member's lease. */
+static void review_markers(struct daemon_recordings *recordings, const struct weft_member *member, const char *host,
+			   bool is_current, uint64_t now_ns)
+{
+	bool is_due;
+
+	if (!is_current || !recordings->is_current)
+		recordings->clear_ns = now_ns + SETTLE_NS;
+	if (now_ns < recordings->clear_ns || !recordings->has_peers)
+		return;
+	is_due = !is_unconfirmed(member, host);
+	recordings->clear_ns = now_ns + (is_due ? CLEAR_NS : SETTLE_NS);
+	pthread_mutex_lock(&recordings->lock);
+	recordings->is_clear_due = is_due && recordings->bridge;
+	if (recordings->is_clear_due)
+		weft_work_post(recordings->worker, &recordings->change, 1);
+	pthread_mutex_unlock(&recordings->lock);
+}
+
+void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member, const char *host)
 {
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL);
 	bool is_current = weft_member_phase(member) == WEFT_MEMBER_SERVING;
@@ -168,6 +222,7 @@ void recordings_follow(struct daemon_recordings *recordings, struct weft_member 
 	struct recording_list list;
 	bool has_peers = false;
 
+	review_markers(recordings, member, host, is_current, now_ns);
 	weft_member_peers(member, note_peer, &has_peers);
 	is_due |= has_peers != recordings->has_peers;
 	if (!is_due && revision == recordings->revision && is_current == recordings->is_current)
@@ -186,6 +241,7 @@ void recordings_follow(struct daemon_recordings *recordings, struct weft_member 
 	recordings->is_current = is_current;
 	recordings->has_peers = has_peers;
 	recordings->is_list_due |= is_due;
+	recordings->is_clear_due &= is_current && !is_due;
 	if (recordings->bridge)
 		weft_work_post(recordings->worker, &recordings->change, 1);
 	pthread_mutex_unlock(&recordings->lock);

@@ -25,14 +25,16 @@ struct recording_list {
 
 struct daemon_recordings {
 	uint64_t revision, save_ns; /* the runner's: that it has read, and when to pass it on again */
+	uint64_t clear_ns;          /* the runner's: when to look whether the unrecorded markers can go */
 
 	pthread_mutex_t
 		lock; /* of the rest; only the runner changes list, is_known, is_current and has_peers, and only the overlay is_applied */
 	struct recording_list list;
 	bool is_known, is_applied, is_enrolled;
-	bool is_current;  /* the member serves */
-	bool has_peers;   /* Raft has members on other hosts, which can create a recording while this one is down */
-	bool is_list_due; /* for the bridge, which also saves it */
+	bool is_current;   /* the member serves */
+	bool has_peers;    /* Raft has members on other hosts, which can create a recording while this one is down */
+	bool is_list_due;  /* for the bridge, which also saves it */
+	bool is_clear_due; /* of the unrecorded markers */
 	struct weft_worker *worker;
 	struct weft_topic_bridge *bridge;
 	struct weft_work_item change;
@@ -44,8 +46,8 @@ struct daemon_recordings {
 
 /* Into zeros. */
 void recordings_init(struct daemon_recordings *recordings);
-/* Looks for changes. Thread: the runner. */
-void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member);
+/* Looks for changes. host is the member's name. Thread: the runner. */
+void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member, const char *host);
 /* The bridge is ready. Keeps host_query. Thread: the overlay's. */
 void recordings_set_ready(struct daemon_recordings *recordings, struct host_query_sources *host_query);
 /* bridge is NULL before it is closed. Thread: the overlay's. */

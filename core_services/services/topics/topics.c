@@ -24,7 +24,8 @@ static int init_topics(struct weftd_service *service)
 
 static void follow_recordings(struct weftd_service *service)
 {
-	recordings_follow(&((struct daemon_topics *)service->state)->recordings, service->context->member);
+	recordings_follow(&((struct daemon_topics *)service->state)->recordings, service->context->member,
+			  service->context->config->access->member);
 }
 
 static void authorize_topics(struct weftd_service *service)

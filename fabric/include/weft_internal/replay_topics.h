@@ -18,6 +18,8 @@
 #define REPLAY_STATUSES REPLAY_PREFIX "peers." /* between recorders; the id is the recording's hash */
 #define REPLAY_BLOCKS REPLAY_PREFIX "block."   /* likewise; the id is the receiver's */
 #define RECORDING_VIEW_SUFFIX "/view"          /* of the key that a replicated recording has beside its own */
+/* Of a key that exists until all hosts have confirmed a recording. It is true at first, and then lists those that have not. */
+#define RECORDING_PENDING_SUFFIX "/pending"
 #define RECORDING_REPLICATED " (replicated)"
 #define REPLAY_WILDCARD '+'
 #define RECORDINGS_NAMESPACE "weft.recordings" /* of the configuration; docs/internals/replay.md has its values */
@@ -49,6 +51,10 @@ WEFT_API void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge,
  * the store. Thread: the bridge's.
  */
 WEFT_API void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool has_peers, bool is_current);
+/* The Bloom filter of a topic or a pattern, for loss notices and unrecorded markers. Thread: any. */
+WEFT_API uint64_t weft__topic_loss_filter(const char *pattern);
+/* Returns the filter of the host's unrecorded markers, and deletes them if `clears`. Thread: the bridge's. */
+WEFT_API uint64_t weft__topic_bridge_unrecorded(struct weft_topic_bridge *bridge, bool clears);
 /* Where the bridge remembers absent hosts across a restart; NULL: nowhere. Keeps data_dir. Thread: the bridge's. */
 WEFT_API void weft__topic_bridge_set_data_dir(struct weft_topic_bridge *bridge, const char *data_dir);
 

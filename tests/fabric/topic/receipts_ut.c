@@ -398,6 +398,39 @@ static void subscribers_exempt_a_stream_from_that_unless_it_has_a_producer(void)
 	}
 }
 
+static unsigned int marker_count;
+static bool is_in_saved_list;
+
+static bool count_marker(struct topic_core *core, const struct topic_stream *marked)
+{
+	(void)core, (void)marked;
+	marker_count++;
+	return !is_in_saved_list;
+}
+
+static void a_flush_with_subscribers_leaves_a_marker_unless_the_list_is_current(void)
+{
+	enum { CURRENT, STALE, STOPPED, OUTDATED, CASES };
+
+	for (unsigned int weftd = CURRENT; weftd < CASES; weftd++) {
+		begin(0, 0);
+		publish(1);
+		net.cores[NET_PUBLISHER]->list.mark = count_marker;
+		marker_count = 0;
+		is_in_saved_list = weftd == OUTDATED;
+		set_stale(weftd == STALE || weftd == OUTDATED);
+		step(200);
+		net.is_stopped[NET_BRIDGE(0)] = weftd == STOPPED;
+		weft__topic_confirmation_begin(net.cores[NET_PUBLISHER], stream);
+		step(GRACE_STEPS / 2);
+		CU_ASSERT((marker_count > 0) == (weftd != CURRENT));
+		CU_ASSERT(topic_is_confirming(stream) == (weftd == OUTDATED));
+		net.is_stopped[NET_BRIDGE(0)] = false;
+		CU_ASSERT(close_within(STEPS_MAX));
+		end(weftd == OUTDATED);
+	}
+}
+
 static void a_recording_from_an_outage_covers_the_messages_of_that_outage(void)
 {
 	begin(0, 0);
@@ -422,6 +455,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_window_stays_fixed_beside_a_hop_that_cannot_adapt),
 		SUITE_CASE(a_flush_without_subscribers_needs_a_current_list),
 		SUITE_CASE(subscribers_exempt_a_stream_from_that_unless_it_has_a_producer),
+		SUITE_CASE(a_flush_with_subscribers_leaves_a_marker_unless_the_list_is_current),
 		SUITE_CASE(a_recording_from_an_outage_covers_the_messages_of_that_outage),
 		SUITE_CASE(a_closed_publisher_waits_for_recorders_that_start_later),
 		SUITE_CASE(without_recorders_it_waits_once_and_then_fails),

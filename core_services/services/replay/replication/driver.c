@@ -212,8 +212,9 @@ static void append(struct weft_recorder *recorder, bool needs_block)
 	unsigned int index;
 
 	if (!may_append(recorder) ||
-	    !(recorder->batch.records.len_bytes || (recorder->messages && (needs_block || recorder->retry_ns))) ||
-	    !weft__recorder_note_write(recorder, weft__recorder_write_batch(recorder, &block)))
+	    !(recorder->batch.records.len_bytes || (recorder->messages && (needs_block || recorder->retry_ns))))
+		return;
+	if (!weft__recorder_note_write(recorder, weft__recorder_write_batch(recorder, &block)))
 		return;
 	driver->replica.log.end = block.end;
 	index = weft__commit_window_push(&driver->window,
@@ -235,6 +236,7 @@ static void step_down(struct weft_recorder *recorder)
 		weft__batch_roll_back(&recorder->batch, driver->replica.log.commit);
 	}
 	driver->led_epoch = driver->window.count = 0;
+	recorder->membership.noted_revision = 0;
 }
 
 /* Returns whether it has acknowledged a block to the publishers. */
@@ -294,6 +296,20 @@ static int serve_publishers(struct weft_recorder *recorder)
 		rc = weft__recorder_subscribe(recorder);
 	if (recorder->messages)
 		weft__subscriber_set_replicas(recorder->messages, copies, running);
+	return rc;
+}
+
+/* The key stays until the note is committed, so a new primary may repeat the note, but cannot miss it. */
+static int note_unrecorded(struct weft_recorder *recorder)
+{
+	struct recorder_membership *membership = &recorder->membership;
+	int rc = recorder->driver.led_epoch ? weft__recorder_note_unrecorded(recorder) : 0;
+	bool is_committed = recorder->driver.led_epoch && recorder->driver.replica.log.commit > recorder->noted_block;
+
+	if (is_committed)
+		weft__membership_settle_loss(membership);
+	recorder->server.may_lack_messages = membership->may_lack_messages ||
+					     (membership->loss_revision && !is_committed);
 	return rc;
 }
 
@@ -461,6 +477,7 @@ int weft__replication_driver_step(struct weft_recorder *recorder, uint64_t deadl
 	rc = serve_publishers(recorder) ?: weft__replication_disk_apply(recorder);
 	if (rc == 0 && !driver->led_epoch) /* a new primary may have waited for the indexes */
 		rc = serve_publishers(recorder);
+	rc = rc ?: note_unrecorded(recorder);
 	confirm_reads(recorder);
 	recorder->server.is_repairing = weft__replication_is_repairing(&driver->replica);
 	spread_reads(recorder);
