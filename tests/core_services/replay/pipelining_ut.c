@@ -13,6 +13,7 @@
 #define MS UINT64_C(1000000)
 #define TICK_NS (MS / 10)
 #define RUN_NS (10000 * MS)
+#define LARGE_SYNC_NS (2 * REPLICA_TIMEOUT_NS)
 
 enum { PRIMARY, BACKUP, QUEUE = 256, BLOCKS = 4096 };
 
@@ -36,6 +37,8 @@ struct recorder {
 static struct model {
 	struct conditions conditions;
 	bool is_backup_old;
+	uint64_t large_bytes;       /* of each block, which takes the primary LARGE_SYNC_NS; or 0 */
+	struct replica_span damage; /* of the primary's log */
 	struct recorder recorders[2];
 	struct replica_config store;
 	struct commit_window window;
@@ -62,10 +65,12 @@ static void broadcast(void *user, const struct replica_status *status)
 
 static bool read_block(void *user, uint64_t recorder, struct replica_range *range, uint64_t limit)
 {
+	bool is_damaged = model.damage.start <= range->from && range->from < model.damage.end;
+
 	(void)user, (void)recorder;
-	range->first = range->from;
+	range->first = is_damaged ? model.damage.end : range->from;
 	range->to = limit;
-	for (unsigned int i = model.blocks; i > 0 && model.ends[i - 1] > range->from; i--)
+	for (unsigned int i = model.blocks; range->first < limit && i > 0 && model.ends[i - 1] > range->first; i--)
 		range->to = model.ends[i - 1];
 	return true;
 }
@@ -74,7 +79,11 @@ static void send_range(void *user, uint64_t recorder, const struct replica_range
 {
 	uint64_t len_bytes = range->to - range->first;
 
-	(void)user, (void)recorder;
+	(void)recorder;
+	if (user == &model.recorders[BACKUP]) { /* it lacks a damaged block too */
+		post(&model.recorders[PRIMARY], &(struct message){model.now_ns, .range = *range});
+		return;
+	}
 	model.sent_bytes += len_bytes;
 	model.link_busy_ns = MAX(model.link_busy_ns, model.now_ns) +
 			     len_bytes * 8000 / model.conditions.megabits_per_second;
@@ -100,8 +109,12 @@ static bool write_range(void *user, const struct replica_range *range, const voi
 
 static bool set_end(void *user, uint64_t start, uint64_t end)
 {
+	struct replica_log *log = &((struct recorder *)user)->replica.log;
+
 	(void)start;
-	return ((struct recorder *)user)->replica.log.end == end;
+	if (log->end == model.damage.start && end == model.damage.end)
+		log->end = end;
+	return log->end == end;
 }
 
 static bool save(void *user, const struct replica_log *log)
@@ -136,16 +149,19 @@ static void receive(struct recorder *recorder)
 static void append(struct recorder *primary)
 {
 	struct log_replica *replica = &primary->replica;
-	uint64_t len_bytes = commit_window_bytes(&model.window), end = replica->log.end + len_bytes;
+	uint64_t len_bytes = model.large_bytes ?: commit_window_bytes(&model.window),
+		 end = replica->log.end + len_bytes;
 
 	if (!commit_window_has_room(&model.window) ||
-	    !(replica_may_append(replica) ? weft__replication_end_recovery(replica)
+	    !(replica_may_append(replica) ? !replica->is_recovering || weft__replication_end_recovery(replica)
 					  : weft__replication_may_pipeline(replica)))
 		return;
 	CU_ASSERT_FATAL(model.blocks < BLOCKS);
 	model.ends[model.blocks++] = end;
+	weft__replication_announce_write(replica, len_bytes);
 	weft__replication_forward(replica, end, forward, NULL);
 	write_range(primary, &(struct replica_range){.to = end}, NULL);
+	primary->busy_ns += model.large_bytes ? LARGE_SYNC_NS : 0;
 	weft__commit_window_push(&model.window, (struct window_block){end, len_bytes, primary->busy_ns});
 	model.most_uncommitted = MAX(model.most_uncommitted, model.window.count);
 }
@@ -172,20 +188,32 @@ static void step(struct recorder *recorder)
 	append(recorder);
 }
 
-/* Returns the megabytes per second that both recorders have written. */
-static double run(struct conditions conditions, bool is_backup_old)
+static void begin(struct conditions conditions, bool is_backup_old)
 {
 	static const struct replica_ops ops = {broadcast, read_block, send_range, write_range, set_end, save, propose};
-	const struct replica_log *log = &model.recorders[PRIMARY].replica.log;
 
 	model = (struct model){conditions, is_backup_old, .store = {1, 1, 2, {1, 2}, .view.epoch = 1}};
 	for (uint64_t i = 0; i < 2; i++)
 		model.recorders[i].replica = (struct log_replica){&ops, &model.recorders[i], i + 1,
 								  .incarnation = i + 1};
-	for (model.now_ns = TICK_NS; model.now_ns <= RUN_NS; model.now_ns += TICK_NS) {
+}
+
+static void advance(uint64_t duration_ns)
+{
+	for (uint64_t end_ns = model.now_ns + duration_ns; model.now_ns < end_ns;) {
+		model.now_ns += TICK_NS;
 		step(&model.recorders[PRIMARY]);
 		step(&model.recorders[BACKUP]);
 	}
+}
+
+/* Returns the megabytes per second that both recorders have written. */
+static double run(struct conditions conditions, bool is_backup_old)
+{
+	const struct replica_log *log = &model.recorders[PRIMARY].replica.log;
+
+	begin(conditions, is_backup_old);
+	advance(RUN_NS);
 	CU_ASSERT(model.sent_bytes <= log->end); /* no block is sent twice */
 	CU_ASSERT(model.removals == 0 && model.store.view.epoch == 2);
 	CU_ASSERT(!is_backup_old || model.most_uncommitted == 1);
@@ -226,6 +254,38 @@ static void a_slow_link_gets_one_block_at_a_time(void)
 	CU_ASSERT(model.most_uncommitted == 1);
 }
 
+static void only_a_large_block_excuses_a_slow_primary(void)
+{
+	for (int is_large = 0; is_large < 2; is_large++) {
+		begin((struct conditions){MS, MS, 10000}, false);
+		advance(200 * MS);
+		model.large_bytes = is_large ? 60 << 20 : 1 << 20;
+		advance(RUN_NS);
+		CU_ASSERT((model.store.view.epoch == 2) == is_large);
+	}
+}
+
+/* The backup says that it lacks the damaged block long before any block reaches it, and each election drops those in flight. */
+static void a_new_primary_with_a_damaged_block_does_not_repeat_its_election(void)
+{
+	enum { LOGGED = 4 };
+	struct log_replica *primary = &model.recorders[PRIMARY].replica, *backup = &model.recorders[BACKUP].replica;
+
+	begin((struct conditions){MS, MS, 100}, false);
+	for (; model.blocks < LOGGED; model.blocks++)
+		model.ends[model.blocks] = (model.blocks + 1) * WINDOW_STEP_BYTES;
+	model.damage = (struct replica_span){model.ends[1], model.ends[2]};
+	model.store.view = (struct replica_view){{.id = 1}, 1, .epoch = 3, .primary = 1, .quorum = 1, .in_sync = {1}};
+	primary->log = (struct replica_log){model.store, model.ends[LOGGED - 1], .end = model.ends[LOGGED - 1]};
+	backup->log = (struct replica_log){model.store, model.ends[0], .end = model.ends[0]};
+	weft__replication_add_hole(primary, model.damage.start, model.damage.end);
+	advance(RUN_NS / 5);
+	CU_ASSERT(model.store.view.epoch == 4);
+	CU_ASSERT(primary->log.commit > model.ends[LOGGED - 1]);
+	weft__replication_fini(primary);
+	weft__replication_fini(backup);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -233,6 +293,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_next_block_travels_during_a_slow_sync),
 		SUITE_CASE(a_sync_that_is_the_only_delay_gets_no_slower),
 		SUITE_CASE(a_slow_link_gets_one_block_at_a_time),
+		SUITE_CASE(only_a_large_block_excuses_a_slow_primary),
+		SUITE_CASE(a_new_primary_with_a_damaged_block_does_not_repeat_its_election),
 	};
 
 	return suite_main("pipelining", cases, SUITE_COUNT(cases), argc, argv);

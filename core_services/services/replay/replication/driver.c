@@ -214,6 +214,7 @@ static void append(struct weft_recorder *recorder, bool needs_block)
 	if (!may_append(recorder) ||
 	    !(recorder->batch.records.len_bytes || (recorder->messages && (needs_block || recorder->retry_ns))))
 		return;
+	weft__replication_announce_write(&driver->replica, recorder->batch.records.len_bytes);
 	if (!weft__recorder_note_write(recorder, weft__recorder_write_batch(recorder, &block)))
 		return;
 	driver->replica.log.end = block.end;

@@ -12,6 +12,9 @@
 #define RETRY_NS UINT64_C(250000000)
 #define BACKOFF_MAX 4u
 #define BACKOFF_NS UINT64_C(60000000000)
+#define LARGE_BYTES (UINT64_C(16) << 20)        /* only a large message makes such a block */
+#define LARGE_EXTRA_NS (3 * REPLICA_TIMEOUT_NS) /* that the backups wait for a primary with REPLICA_LARGE_BLOCKS */
+#define LARGE_HOLD_NS UINT64_C(10000000000)     /* for which it keeps that flag, since it also reads the block again */
 
 struct replica_peer *weft__replication_peer(struct log_replica *replica, uint64_t recorder)
 {
@@ -176,6 +179,8 @@ void weft__replication_receive_status(struct log_replica *replica, const struct 
 	if (status->recorder != view->primary || status->epoch != view->epoch)
 		return;
 	replica->primary_heard_ns = status->incarnation == view->incarnation ? replica->now_ns : 0;
+	if (replica->primary_heard_ns && status->flags & REPLICA_LARGE_BLOCKS)
+		replica->primary_heard_ns += LARGE_EXTRA_NS;
 	if (!replica_has_view(&replica->config)) /* a restored view may name a primary that was deposed since */
 		return;
 	for (size_t i = 0; i < REPLICAS_MAX; i++)
@@ -213,6 +218,7 @@ static void update_status(struct log_replica *replica)
 	status->flags = REPLICA_PIPELINING | (weft__replication_has_primary(replica) ? REPLICA_HAS_PRIMARY : 0) |
 			(weft__replication_has_damaged_tail(replica) ? REPLICA_DAMAGED_TAIL : 0) |
 			(replica->is_disk_failing ? REPLICA_DISK_FAILING : 0) |
+			(replica->now_ns < replica->large_until_ns ? REPLICA_LARGE_BLOCKS : 0) |
 			(replica_leads(replica) && replica->is_recovering ? REPLICA_RECOVERING : 0);
 	status->epoch = replica->role == REPLICA_DETACHED ? 0 : replica->config.view.epoch;
 	status->saved_epoch = replica->log.config.view.epoch;
@@ -223,6 +229,22 @@ static void update_status(struct log_replica *replica)
 	status->end = replica->log.end;
 	for (size_t i = 0; i < REPLICAS_MAX; i++)
 		status->probes[i] = answers_probes ? replica->peers[i].status.probe : 0;
+}
+
+static void send_status(struct log_replica *replica)
+{
+	replica->heartbeat_ns = replica->now_ns + REPLICA_HEARTBEAT_NS;
+	replica->sent = replica->status;
+	replica->ops->broadcast(replica->user, &replica->status);
+}
+
+void weft__replication_announce_write(struct log_replica *replica, uint64_t len_bytes)
+{
+	if (len_bytes < LARGE_BYTES)
+		return;
+	replica->large_until_ns = replica->now_ns + LARGE_HOLD_NS;
+	replica->status.flags |= REPLICA_LARGE_BLOCKS;
+	send_status(replica);
 }
 
 void weft__replication_poll(struct log_replica *replica)
@@ -256,11 +278,8 @@ void weft__replication_poll(struct log_replica *replica)
 		replica->ops->propose(replica->user, &replica->proposal);
 	}
 	if (replica->now_ns >= replica->heartbeat_ns ||
-	    memcmp(&replica->status, &replica->sent, sizeof replica->sent) != 0) {
-		replica->heartbeat_ns = replica->now_ns + REPLICA_HEARTBEAT_NS;
-		replica->sent = replica->status;
-		replica->ops->broadcast(replica->user, &replica->status);
-	}
+	    memcmp(&replica->status, &replica->sent, sizeof replica->sent) != 0)
+		send_status(replica);
 }
 
 void weft__replication_fini(struct log_replica *replica)

@@ -73,6 +73,7 @@ struct replica_fetch {
 #define REPLICA_RECOVERING 8u      /* a new primary, which will record a message again if all lack its block */
 #define REPLICA_PIPELINING 16u     /* it can recover a log with several uncommitted blocks */
 #define REPLICA_DAMAGED_TAIL 32u   /* a backup, whose end is no acknowledgement until it has asked for a torn block */
+#define REPLICA_LARGE_BLOCKS 64u   /* a primary, which may be silent for longer while it copies and writes one */
 
 /* Goes to all other replicas, and serves as heartbeat, acknowledgement, request and vote. */
 struct replica_status {
@@ -159,6 +160,7 @@ struct log_replica {
 	uint64_t lacked_end;    /* of the holes that it could not fill because its log ended before them */
 	uint64_t read_end;      /* the primary's commit offset after the last probe; UINT64_MAX: not known yet */
 	uint64_t now_ns, epoch_ns, primary_heard_ns, heartbeat_ns, propose_ns, disk_retry_ns;
+	uint64_t large_until_ns; /* when REPLICA_LARGE_BLOCKS ends */
 	uint64_t fetched_ns[REPLICA_FETCH_KINDS];
 	uint64_t backoff, backoff_ns; /* doublings of the primary's timeout, and when the last was needed */
 };
@@ -180,6 +182,8 @@ void weft__replication_forward(struct log_replica *replica, uint64_t end,
 			       bool (*send)(void *user, uint64_t recorder, const struct replica_range *range,
 					    const void *block),
 			       const void *block);
+/* A primary calls it before it writes a block of that size, during which it sends no heartbeats. */
+void weft__replication_announce_write(struct log_replica *replica, uint64_t len_bytes);
 /* Whether a primary may append a block although earlier ones are uncommitted. */
 bool weft__replication_may_pipeline(const struct log_replica *replica);
 /* That process has ended, so nobody needs to wait for its timeout. */
