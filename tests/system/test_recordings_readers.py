@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from harness import eventually
-from replay_helpers import drain, join, record, store
+from replay_helpers import drain, join, record, reopen_upgrade, store
 from topic_helpers import numbers, subscribe
 
 pytestmark = pytest.mark.ci
@@ -196,3 +196,20 @@ def test_copies_are_needed_on_a_host_that_has_just_joined_and_should_not_share_a
     subscribe(new, "other")
     unconfirmed = new.run("weft", "pub", "--timeout", "1s", "other", input="1\n", check=False)
     assert unconfirmed.returncode == 5 and "may lack the messages" in unconfirmed.stderr
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_replicated", [True, False])
+def test_a_loss_notice_is_no_loss_of_a_named_recording(cluster, program, is_replicated):
+    """The notice is about messages that no flush has reported as recorded."""
+    host, = cluster.up(1)
+    if not is_replicated:
+        reopen_upgrade([host])
+    record(host, "--name", "orders", pattern="many.*")
+    live = subscribe(host, "many.*")
+    host.run(program("many_topics"), "exit", 65)
+    live.expect("unknown publishers")
+    store(host, "many.last", "last\n", subscribers=2)
+    done = host.run("weft", "sub", "--json", "--until-caught-up", "many.*")
+    lines = [json.loads(line) for line in done.stdout.splitlines()]
+    assert any(line.get("data") == "last" for line in lines) and all(int(line["publisher"], 16) for line in lines)
