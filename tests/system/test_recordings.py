@@ -343,6 +343,7 @@ def test_a_host_that_has_missed_the_creation_of_a_recording_reports_no_success(c
         cluster.start(second)
     store(second, "t.c", "back\n")
     waiting.finish(4, 4)
+    eventually(lambda: not first.run("weft", "topics", "recordings", "ls").stderr, "the host confirms the recording")
     assert waiting.wait() == 0 and drain(first).replace("back\n", "") == numbers(4)
 
 
