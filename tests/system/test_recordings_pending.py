@@ -7,7 +7,7 @@ import pytest
 
 from harness import eventually
 from repair_helpers import weft
-from replay_helpers import drain, join, store
+from replay_helpers import drain, join, reopen_upgrade, store
 from topic_helpers import publish, subscribe
 
 pytestmark = pytest.mark.full
@@ -39,7 +39,8 @@ def test_creation_succeeds_with_a_warning_while_a_host_is_absent(cluster, networ
     assert unconfirmed(first) == [second.name] and warning in first.run(*LIST).stderr
     store(first, "t.b", "recorded\n")
     incomplete = first.run(*REPLAY)
-    assert incomplete.stdout == "recorded\n" and "has not confirmed" in incomplete.stderr and LOSS not in incomplete.stderr
+    assert incomplete.stdout == "recorded\n"
+    assert "has not confirmed" in incomplete.stderr and LOSS not in incomplete.stderr
     publisher.send(2, 2)
     local.expect("t.a 2\n")
     network.block()
@@ -86,7 +87,8 @@ def test_readers_are_told_if_an_absent_host_has_published_on_their_topics(cluste
     cluster.start(second)
     follower.expect(LOSS)
     member.expect(LOSS)
-    eventually(lambda: first.run("weft", "config", "ls", "-n", "weft.recordings").stdout.count("/") == 2, "only views remain")
+    eventually(lambda: first.run("weft", "config", "ls", "-n", "weft.recordings").stdout.count("/") == 2,
+               "only the views remain")
     assert primary.stop() == 0
     join(first)
     assert first.run(*REPLAY).stderr.count(LOSS) == 1
@@ -107,6 +109,17 @@ def test_what_was_published_in_an_earlier_outage_is_no_loss(cluster):
     cluster.start(second)
     eventually(lambda: not unconfirmed(first))
     assert drain(first) == ""
+
+
+def test_a_legacy_recording_reports_the_loss_too(cluster):
+    first, second = hosts = cluster.up(2, voters=1)
+    reopen_upgrade(hosts)
+    subscribe(second, "t.a")
+    cluster.stop(second)
+    join(first)
+    second.run("weft", "pub", "t.a", input="lost\n")
+    cluster.start(second)
+    eventually(lambda: LOSS in first.run(*REPLAY).stderr)
 
 
 def test_a_recording_that_is_created_again_reports_the_loss_too(cluster):
