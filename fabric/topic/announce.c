@@ -284,6 +284,14 @@ struct hosts_status {
 	bool are_complete;
 };
 
+static bool is_list_stale(const struct topic_core *core)
+{
+	const _Atomic uint64_t *expiry_ns = core->list.expiry_ns;
+
+	return core->list.is_stale ||
+	       (expiry_ns && core->now_ns >= atomic_load_explicit(expiry_ns, memory_order_relaxed));
+}
+
 /* Sends it if it is due or has changed. It precedes the interest that it describes. */
 static bool send_status(struct topic_core *core, struct topic_peer *peer, const struct hosts_status *hosts, bool is_due)
 {
@@ -297,7 +305,7 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	flags |= core->has_lost_bridge ? TOPIC_STATUS_LOST_BRIDGE : 0;
 	flags |= core->is_starting && !is_host ? TOPIC_STATUS_STARTING : 0;
 	flags |= core->is_bridge && core->recordings && !is_host ? TOPIC_STATUS_RECORDINGS : 0;
-	flags |= core->list.is_stale && !is_host ? TOPIC_STATUS_STALE : 0;
+	flags |= is_list_stale(core) && !is_host ? TOPIC_STATUS_STALE : 0;
 	flags |= core->authorize && !is_host ? TOPIC_STATUS_RULES : 0;
 	if (!is_due && (!peer->announce.flags ||
 			((flags | TOPIC_STATUS_KNOWN) == peer->announce.flags && digest == peer->announce.digest)))

@@ -96,9 +96,10 @@ struct weft_topic_bridge {
 	struct topic_hosts hosts;
 	uint64_t own_id, boot_id;
 	uint32_t uid;
-	uint64_t first_query_ns; /* of the catch-up */
-	uint64_t query_all_ns;   /* when it stops relying on its neighbours */
-	const char *data_dir;    /* for absent.c, or NULL */
+	uint64_t first_query_ns;          /* of the catch-up */
+	uint64_t query_all_ns;            /* when it stops relying on its neighbours */
+	const char *data_dir;             /* for absent.c, or NULL */
+	struct weft_work_item *on_marker; /* see weft__topic_bridge_follow_store */
 	bool is_handing_over;
 	bool is_incomplete; /* as the shards were told */
 

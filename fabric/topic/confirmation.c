@@ -5,7 +5,7 @@
  * unrecorded marker instead, from which a new recording learns of its loss. That does not suffice for a producer's stream, which
  * expects a recording, or on a host that has never served.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -18,6 +18,11 @@ static struct topic_peer *find_bridge(const struct topic_core *core)
 		if (topic_is_bridge(TOPIC_PEER(at)))
 			return TOPIC_PEER(at);
 	return NULL;
+}
+
+static bool is_connected(const struct topic_peer *bridge)
+{
+	return bridge && (!topic_is_away(bridge) || topic_is_silent(bridge));
 }
 
 static bool may_leave_marker(const struct topic_core *core, const struct topic_stream *stream)
@@ -36,7 +41,7 @@ static bool needs_confirmation(const struct topic_core *core, const struct topic
 /* Whether the cluster may have had a recording at that time which the list lacks. */
 static bool may_lack_recording(const struct topic_core *core, const struct topic_peer *bridge, uint64_t time_ns)
 {
-	if (!bridge || (topic_is_away(bridge) && !topic_is_silent(bridge)))
+	if (!is_connected(bridge))
 		return core->list.is_saved;
 	if (core->list.is_current)
 		return time_ns >= core->list.confirmed_ns + LEASE_NS;
@@ -46,18 +51,36 @@ static bool may_lack_recording(const struct topic_core *core, const struct topic
 	return core->recordings || topic_says(bridge, TOPIC_STATUS_STALE);
 }
 
-/* Returns whether the marker settles the flush, or may yet do so. */
-static bool try_marker(struct topic_core *core, struct topic_stream *stream)
+/* A session with a private or read-only /var/tmp leaves the marker to weftd. */
+static bool delegate_marker(struct topic_core *core, struct topic_peer *bridge, uint64_t filter)
 {
-	uint64_t deadline_ns = core->list.asked_ns + PROBE_NS;
+	if (!is_connected(bridge) ||
+	    (!(core->list.unrecorded & filter) && weft__topic_loss_send_unrecorded(core, bridge, filter) < 0))
+		return false;
+	core->list.unrecorded |= filter;
+	return true;
+}
+
+/* Returns whether the marker settles the flush, or may yet do so. */
+static bool try_marker(struct topic_core *core, struct topic_peer *bridge, struct topic_stream *stream)
+{
+	struct topic_list_state *list = &core->list;
+	enum topic_marking marking;
 
 	if (topic_is_awaited(core, stream))
 		return true;
-	if (core->list.is_current && core->now_ns < deadline_ns) {
-		topic_wake_at(core, stream, deadline_ns);
-		return true;
+	if (is_connected(bridge) && stream->confirmation.began_ns >= list->heard_ns + LEASE_NS) {
+		if (!list->probed_ns)
+			topic_request(core, bridge, TOPIC_DUE_PROBE);
+		list->probed_ns = list->probed_ns ?: core->now_ns;
+		if (core->now_ns < list->probed_ns + PROBE_NS) {
+			topic_wake_at(core, stream, list->probed_ns + PROBE_NS);
+			return true;
+		}
 	}
-	if (core->list.mark && !core->list.mark(core, stream))
+	marking = list->mark ? list->mark(core, stream) : TOPIC_MARKED;
+	if (marking == TOPIC_MARKING_TOO_LATE ||
+	    (marking == TOPIC_MARKING_FAILED && !delegate_marker(core, bridge, weft__topic_loss_filter(stream->topic))))
 		return false;
 	stream->confirmation.state = TOPIC_CONFIRMED;
 	return true;
@@ -76,6 +99,8 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 	}
 	bridge = find_bridge(core);
 	if (!may_lack_recording(core, bridge, part->began_ns)) {
+		if (core->has_lost_bridge && !is_connected(bridge)) /* it cannot see the saved list */
+			core->list.unrecorded |= weft__topic_loss_filter(stream->topic);
 		if (!topic_is_awaited(core, stream)) /* or a weftd may yet be found */
 			*part = (struct topic_stream_confirmation){TOPIC_CONFIRMED, .end = stream->next,
 								   .flushed_end = stream->next};
@@ -86,7 +111,7 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 		if (bridge && core->list.is_current)
 			topic_request(core, bridge, TOPIC_DUE_PROBE);
 	}
-	if (may_leave_marker(core, stream) && try_marker(core, stream))
+	if (may_leave_marker(core, stream) && try_marker(core, bridge, stream))
 		return;
 	deadline_ns = topic_after(core->list.asked_ns, topic_max(TOPIC_FIRST_ANSWER_NS,
 								 bridge ? bridge->liveness.grace_ns : core->grace_ns));
@@ -121,4 +146,12 @@ void weft__topic_confirmation_update(struct topic_core *core, bool is_current)
 		core->list.asked_ns = 0;
 		core->list.has_just_joined = false;
 	}
+}
+
+void weft__topic_confirmation_on_status(struct topic_core *core, struct topic_peer *bridge)
+{
+	if (core->list.unrecorded && topic_says(bridge, TOPIC_STATUS_STARTING)) /* it may be a new process */
+		(void)weft__topic_loss_send_unrecorded(core, bridge, core->list.unrecorded);
+	core->list.unrecorded = core->list.probed_ns = 0;
+	core->list.heard_ns = core->now_ns;
 }

@@ -5,7 +5,7 @@
 
 #define ATTEMPTS_MAX 10u /* in 200 s. A host of version 0.4.0 or older never acknowledges a notice */
 
-enum loss_kind { LOSS_NOTICE, LOSS_ACK };
+enum loss_kind { LOSS_NOTICE, LOSS_ACK, LOSS_UNRECORDED };
 
 static uint64_t age_of(const struct topic_core *core, const struct topic_notice *notice)
 {
@@ -100,6 +100,14 @@ static int send_loss(struct topic_core *core, struct topic_peer *peer, enum loss
 	return peer->transport->send_control(peer, out.buffer, out.len_bytes);
 }
 
+int weft__topic_loss_send_unrecorded(struct topic_core *core, struct topic_peer *bridge, uint64_t filter)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_LOSS, core->session_id, filter);
+
+	weft__encode_uint(&out, LOSS_UNRECORDED, 1);
+	return bridge->transport->send_control(bridge, out.buffer, out.len_bytes);
+}
+
 /* Every shard gets each of these frames, and may have sent a notice of its own. */
 bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t number,
 			      struct weft__decoder *in)
@@ -107,11 +115,13 @@ bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, 
 	uint64_t kind = weft__decode_uint(in, 1), age_ns = kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0;
 	uint64_t filter = kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0;
 
-	if (in->failed || kind > LOSS_ACK || age_ns > INT64_MAX)
+	if (in->failed || kind > LOSS_UNRECORDED || age_ns > INT64_MAX)
 		return false;
 	if (kind == LOSS_ACK && id == core->session_id && number == peer->loss.number)
 		peer->loss.notice.is_set = peer->loss.is_due = false;
-	if (kind == LOSS_ACK || core->data_worker)
+	if (kind == LOSS_UNRECORDED && peer->zone != TOPIC_ZONE_HOSTS && core->list.on_unrecorded)
+		core->list.on_unrecorded(core, number);
+	if (kind != LOSS_NOTICE || core->data_worker)
 		return true;
 	if (peer->loss.received != id + number)
 		weft__topic_loss_report(core, peer, age_ns, filter);

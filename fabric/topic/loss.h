@@ -15,6 +15,8 @@
 
 /* Sends the peer a notice as soon as it can be reached. It merges with an older one. */
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter);
+/* Asks the bridge to create the unrecorded markers of a filter. Returns the transport's error. */
+int weft__topic_loss_send_unrecorded(struct topic_core *core, struct topic_peer *bridge, uint64_t filter);
 /* Tells this session's subscriptions, or the peers that this bridge forwards to, that the peer's messages may be missing. */
 void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter);
 bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t number,

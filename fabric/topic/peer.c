@@ -268,6 +268,7 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 	peer->status.digest = digest;
 	if (topic_is_bridge(peer) && !core->is_bridge) {
 		peer->liveness.grace_ns = grace_ns;
+		weft__topic_confirmation_on_status(core, peer);
 		weft__topic_confirmation_update(core, has_recordings &&
 							      !(flags & (TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE)));
 	}

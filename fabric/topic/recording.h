@@ -57,6 +57,7 @@ void weft__topic_confirmation_begin(struct topic_core *core, struct topic_stream
 void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream *stream);
 /* A session's bridge has sent a status, or is away. */
 void weft__topic_confirmation_update(struct topic_core *core, bool is_current);
+void weft__topic_confirmation_on_status(struct topic_core *core, struct topic_peer *bridge);
 
 /* announce.c: tells a bridge's sessions that the list has changed. */
 void weft__topic_announce_recordings(struct topic_core *core);

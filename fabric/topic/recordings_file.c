@@ -2,6 +2,7 @@
 #include "topic/recordings_file.h"
 
 #include "topic/bridge.h"
+#include "topic/loss.h"
 
 #include <sys/stat.h>
 #include <unistd.h>
@@ -18,6 +19,15 @@
 
 /* The optional flags after the list. The users whom weftd admits follow them, unless it may admit any. */
 enum { HAS_PEERS = 1, HAS_JUST_JOINED = 2 };
+
+/* If this fails, the bridge still has them in memory. */
+static void save_markers(const struct topic_endpoint *endpoint, uint64_t filter)
+{
+	const struct topic_domain *own = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
+
+	if (filter)
+		(void)weft__unrecorded_markers_add(own->id, own->dir, filter);
+}
 
 int weft__topic_recordings_save(struct topic_endpoint *endpoint)
 {
@@ -41,6 +51,8 @@ int weft__topic_recordings_save(struct topic_endpoint *endpoint)
 
 		rc = weft__saved_recordings_write(domain->id, domain->dir, buffer, content.len_bytes) ?: rc;
 	}
+	if (endpoint->core.recordings->count)
+		save_markers(endpoint, endpoint->core.list.unrecorded);
 	return rc;
 }
 
@@ -166,31 +178,63 @@ static bool is_in_saved_list(const struct topic_domain *domain, const char *topi
 }
 
 /* weftd saves a new list and then reads the markers. A session does the reverse, so at least one of them sees the other's change. */
-bool weft__topic_recordings_mark(struct topic_core *core, const struct topic_stream *stream)
+enum topic_marking weft__topic_recordings_mark(struct topic_core *core, const struct topic_stream *stream)
 {
 	const struct topic_endpoint *endpoint = WEFT_CONTAINER_OF(core, struct topic_endpoint, core);
 	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
 	uint64_t filter = weft__topic_loss_filter(stream->topic);
+	bool is_added;
 
 	if (core->now_ns >= core->list.marked_ns + MARK_NS) {
 		core->list.marked_filter = 0;
 		core->list.marked_ns = core->now_ns;
 	}
 	if (core->list.marked_filter & filter)
-		return true;
-	if (weft__unrecorded_markers_add(domain->id, domain->dir, filter) < 0)
-		weft_log(WEFT_LOG_WARN, "fallback", "a new recording may lack topic %s without a report: %s",
-			 stream->topic, weft_last_error());
+		return TOPIC_MARKED;
+	if (core->list.unrecorded & filter) /* it has failed lately */
+		return TOPIC_MARKING_FAILED;
+	is_added = weft__unrecorded_markers_add(domain->id, domain->dir, filter);
 	if (is_in_saved_list(domain, stream->topic))
-		return false;
-	core->list.marked_filter |= filter;
-	return true;
+		return TOPIC_MARKING_TOO_LATE;
+	core->list.marked_filter |= is_added ? filter : 0;
+	return is_added ? TOPIC_MARKED : TOPIC_MARKING_FAILED;
+}
+
+static void on_unrecorded(struct topic_core *core, uint64_t filter)
+{
+	struct weft_topic_bridge *bridge = WEFT_CONTAINER_OF(core, struct weft_topic_bridge, endpoint.core);
+	uint64_t added = filter & ~core->list.unrecorded;
+
+	if (!added)
+		return;
+	core->list.unrecorded |= added;
+	save_markers(&bridge->endpoint, added);
+	weft_work_post(core->worker, bridge->on_marker, 1);
+}
+
+void weft__topic_bridge_follow_store(struct weft_topic_bridge *bridge, const _Atomic uint64_t *expiry_ns,
+				     struct weft_work_item *on_marker)
+{
+	struct topic_list_state *list = &bridge->endpoint.core.list;
+
+	list->expiry_ns = expiry_ns;
+	list->on_unrecorded = on_unrecorded;
+	bridge->on_marker = on_marker;
+	/* If a directory is missing, a reboot has deleted its markers, or sessions had no place for them. */
+	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
+		const struct topic_domain *domain = &bridge->endpoint.listeners[zone].domain;
+
+		if (!weft__unrecorded_markers_have_dirs(domain->id, domain->dir))
+			list->unrecorded = TOPIC_LOSS_ANY;
+	}
 }
 
 uint64_t weft__topic_bridge_unrecorded(struct weft_topic_bridge *bridge, bool clears)
 {
-	uint64_t filter = 0;
+	uint64_t filter = bridge->endpoint.core.list.unrecorded;
 
+	if (clears)
+		bridge->endpoint.core.list.unrecorded = 0;
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
 		const struct topic_domain *domain = &bridge->endpoint.listeners[zone].domain;
 

@@ -13,6 +13,6 @@ int weft__topic_recordings_save(struct topic_endpoint *endpoint);
 /* Gives a session the saved list, unless a bridge has told it one, and the flags after it. It reads at most once a second. */
 void weft__topic_recordings_load(struct topic_endpoint *endpoint);
 /* See topic_list_state.mark. */
-bool weft__topic_recordings_mark(struct topic_core *core, const struct topic_stream *stream);
+enum topic_marking weft__topic_recordings_mark(struct topic_core *core, const struct topic_stream *stream);
 
 #endif

@@ -203,8 +203,10 @@ static uint64_t read_markers(DIR *markers, bool clears)
 	uint64_t filter = 0;
 
 	for (const struct dirent *entry; (entry = readdir(markers));) {
+		if (entry->d_type == DT_DIR) /* it could not be deleted */
+			continue;
 		filter |= strtoull(entry->d_name, NULL, 16);
-		if (clears && *entry->d_name != '.')
+		if (clears)
 			(void)unlinkat(dirfd(markers), entry->d_name, 0);
 	}
 	return filter;
@@ -221,23 +223,31 @@ uint64_t weft__unrecorded_markers_read(uint64_t domain, const char *dir, bool cl
 }
 
 /* A session cannot know which directory is its weftd's, so it writes to all. */
-int weft__unrecorded_markers_add(uint64_t domain, const char *dir, uint64_t filter)
+bool weft__unrecorded_markers_add(uint64_t domain, const char *dir, uint64_t filter)
 {
 	struct marker_dirs dirs;
 	bool is_added = false;
 	char name[17];
-	int rc = 0;
 
 	snprintf(name, sizeof name, "%016" PRIx64, filter);
 	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);) {
 		int fd = dirfd(dirs.current);
 
-		if (mknodat(fd, name, S_IFREG | 0444, 0) == 0 ? fsync(fd) == 0 : errno == EEXIST)
-			is_added = true;
-		else
-			rc = failed("write to", dirs.path);
+		is_added |= mknodat(fd, name, S_IFREG | 0444, 0) == 0 ? fsync(fd) == 0 : errno == EEXIST;
 	}
-	return is_added ? 0 : rc;
+	return is_added;
+}
+
+bool weft__unrecorded_markers_have_dirs(uint64_t domain, const char *dir)
+{
+	struct marker_dirs dirs;
+	bool has_shared = false, has_runtime = !*dir;
+
+	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);) {
+		has_shared |= dirs.is_own && dirs.shared;
+		has_runtime |= dirs.is_own && !dirs.shared;
+	}
+	return has_shared && has_runtime;
 }
 
 static void delete_marker_dirs(uint64_t domain, const char *dir)

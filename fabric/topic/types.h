@@ -368,6 +368,12 @@ struct topic_primaries {
 
 struct topic_core;
 
+enum topic_marking {
+	TOPIC_MARKED,
+	TOPIC_MARKING_FAILED,
+	TOPIC_MARKING_TOO_LATE, /* the saved list has a recording for the topic by now */
+};
+
 /* How far the list of recordings can be trusted: see confirmation.c. */
 struct topic_list_state {
 	bool is_stale; /* of a bridge: see TOPIC_STATUS_STALE */
@@ -375,11 +381,18 @@ struct topic_list_state {
 	bool has_just_joined; /* the host has had no current list yet */
 	bool is_current;      /* as the bridge's last status has said, at confirmed_ns */
 	uint64_t confirmed_ns;
-	uint64_t asked_ns; /* since when streams have waited for such a status; 0: none has */
-	uint64_t marked_filter,
-		marked_ns; /* the unrecorded markers that the session has created lately, and since when */
-	/* Creates the stream's unrecorded marker. False: the saved list has a recording for it by now. May be NULL. */
-	bool (*mark)(struct topic_core *core, const struct topic_stream *stream);
+	uint64_t asked_ns;  /* since when streams have waited for such a status; 0: none has */
+	uint64_t heard_ns;  /* when the bridge's last status came */
+	uint64_t probed_ns; /* when a stream with subscribers asked for the next; 0: none has */
+	/* The unrecorded markers that the session has created lately, and since when. */
+	uint64_t marked_filter, marked_ns;
+	/* The markers that a session has left to the bridge since that status. Of a bridge: those that it has in memory. */
+	uint64_t unrecorded;
+	const _Atomic uint64_t *expiry_ns; /* of a bridge, or NULL: its list is stale from then on; relaxed */
+	/* Creates the stream's unrecorded marker. May be NULL. */
+	enum topic_marking (*mark)(struct topic_core *core, const struct topic_stream *stream);
+	/* Of a bridge: creates markers for a session. May be NULL. */
+	void (*on_unrecorded)(struct topic_core *core, uint64_t filter);
 };
 
 /* A loss notice. It concerns the subscriptions that were open at until_ns, which may wrap: only ages are compared. */

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """A new recording names the hosts that have not confirmed it (docs/guide/replay.md)."""
+import contextlib
 import json
 import signal
+import subprocess
 
 import pytest
 
@@ -15,6 +17,7 @@ CREATE = "weft", "topics", "recordings", "set", "orders", "t.>"
 LIST = "weft", "topics", "recordings", "ls"
 REPLAY = "weft", "sub", "--until-caught-up", "t.>"
 LOSS = "may have missed messages"
+PRIVATE_TMP = "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /var/tmp && exec "$@"', "sh"
 
 
 def unconfirmed(host):
@@ -109,6 +112,61 @@ def test_what_was_published_in_an_earlier_outage_is_no_loss(cluster):
     cluster.start(second)
     eventually(lambda: not unconfirmed(first))
     assert drain(first) == ""
+
+
+def test_a_weftd_that_resumes_does_not_confirm_its_old_list(cluster):
+    first, second = cluster.up(2, voters=1)
+    publisher = publish(second, "t.a")
+    remote = subscribe(first, "u.a")
+    store(second, "u.a", "1\n")
+    remote.expect("u.a 1\n")
+    second.member.popen.send_signal(signal.SIGSTOP)
+    join(first)
+    publisher.finish(1, 1)
+    with contextlib.suppress(subprocess.TimeoutExpired):  # so that its question is waiting when weftd resumes
+        publisher.popen.wait(1)
+    second.member.popen.send_signal(signal.SIGCONT)
+    assert publisher.wait() != 0 or first.run(*REPLAY).stdout == "1\n"
+
+
+def test_weftd_leaves_the_marker_for_a_publisher_with_a_private_tmp(cluster, network):
+    first, second = cluster.up(2, voters=1)
+    subscribe(second, "t.a")
+    network.block((first, second))
+    join(first)
+    second.run(*PRIVATE_TMP, "weft", "pub", "t.a", input="lost\n")
+    eventually(lambda: "0000080000000000" in markers(second))
+    network.block()
+    eventually(lambda: LOSS in first.run(*REPLAY).stderr)
+
+
+def test_a_host_that_has_lost_its_markers_reports_a_possible_loss(cluster):
+    first, second = cluster.up(2, voters=1)
+    subscribe(second, "t.a")
+    cluster.stop(second)
+    join(first)
+    second.run("weft", "pub", "t.a", input="lost\n")
+    second.run("sh", "-c", 'for marker in /var/tmp/weft-unrecorded-*/0000080000000000; do rm -r "${marker%/*}"; done')
+    cluster.start(second)
+    eventually(lambda: LOSS in first.run(*REPLAY).stderr)
+
+
+def test_creation_outlasts_a_long_lease(cluster, network):
+    first, second = cluster.up(2, "--election-timeout", "3s", voters=1)
+    subscribe(second, "t.a")
+    network.block((first, second))
+    first.run(*CREATE)
+    second.run("weft", "pub", "t.a", input="lost\n")
+    assert "0000080000000000" in markers(second)
+
+
+def test_a_timeout_that_ends_the_wait_for_a_host_is_a_possible_loss(cluster):
+    first, second = cluster.up(2, voters=1)
+    cluster.stop(second)
+    eventually(lambda: first.run(*CREATE, "--timeout", "3s", check=False).returncode == 0)
+    cluster.start(second)
+    join(first)
+    eventually(lambda: LOSS in first.run(*REPLAY).stderr)
 
 
 def test_a_legacy_recording_reports_the_loss_too(cluster):

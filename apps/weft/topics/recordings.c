@@ -11,6 +11,7 @@
 #include <weft_internal/recorder_offsets.h>
 
 #define OFFSETS_NS UINT64_C(2000000000)
+#define CREATION_NS UINT64_C(130000000000) /* the wait for absent hosts with the longest election_timeout */
 
 enum { OPTION_COPIES = 0x2000 };
 
@@ -169,8 +170,13 @@ static int list(const struct recordings_command *command, uint64_t deadline_ns)
 
 static int set(const struct recordings_command *command, uint64_t deadline_ns)
 {
-	return weft_recording_set(command->cluster.control, command->arguments[0], command->arguments[1],
-				  command->copies ?: 1, deadline_ns);
+	/* The default timeout would cut short the wait for absent hosts, so it only limits the wait for a leader. */
+	int rc = command->cluster.timeout_ns ? 0 : weft_control_sync(command->cluster.control, deadline_ns);
+
+	return rc
+		       ?: weft_recording_set(command->cluster.control, command->arguments[0], command->arguments[1],
+					     command->copies ?: 1,
+					     deadline_ns + (command->cluster.timeout_ns ? 0 : CREATION_NS));
 }
 
 static int end(const struct recordings_command *command, uint64_t deadline_ns)

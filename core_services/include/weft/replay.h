@@ -135,8 +135,9 @@ typedef int weft_recording_fn(const struct weft_recording_info *recording, void 
 /*
  * Creates a named recording, or changes its copies. While it exists, flushing and closing a publisher of a matching
  * topic succeed only once that many of its recorders, 1 to WEFT_RECORDERS_MAX, have the messages on disk. The name is 1
- * to 64 of [A-Za-z0-9._-]. It waits up to 4 s until all hosts have confirmed a new recording. It succeeds without them, but
- * logs a warning, and replays report a loss if they publish before they are back. Borrows its arguments. Errors:
+ * to 64 of [A-Za-z0-9._-]. It waits up to 4 s, or longer with a raised election_timeout, until all hosts have confirmed a new
+ * recording. It succeeds without them, but logs a warning. Replays then report a possible loss if those hosts publish before they
+ * are back, or if the deadline has cut the wait short. Borrows its arguments. Errors:
  * -WEFT_EINVAL, -WEFT_ECONFLICT (it has another pattern), -WEFT_ENOSPC (there are WEFT_RECORDINGS_MAX), and the errors
  * of weft_config_commit. Thread: owner of control.
  */

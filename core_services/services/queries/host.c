@@ -9,7 +9,7 @@
  *     rollback_obstacles           for {"rollback": true}: which of this host's files and settings version 0.2.0 refuses
  *
  * For {"recording": REVISION}, a host counts as missing until its publishers know the recording that was created at that revision.
- * Its object then has only `unrecorded`, the filter of its unrecorded markers in hexadecimal.
+ * Its object then has only `unrecorded`, the filter of its unrecorded markers in hexadecimal, and `election_ns`.
  */
 #include "queries/host.h"
 
@@ -111,7 +111,8 @@ static json_t *confirm_recording(const struct host_query_sources *host)
 {
 	uint64_t unrecorded = atomic_load_explicit(&host->unrecorded, memory_order_relaxed);
 
-	return json_pack("{s{so}}", host->access->member, "unrecorded", json_sprintf("%#" PRIx64, unrecorded));
+	return json_pack("{s{so sI}}", host->access->member, "unrecorded", json_sprintf("%#" PRIx64, unrecorded),
+			 "election_ns", (json_int_t)host->election_ns);
 }
 
 /* Each append log has a seal, and version 0.2.0 opens none of them. */

@@ -14,6 +14,7 @@ struct host_query_sources {
 	struct access *access;
 	const char *data_dir, *event_dir, *cache_dir; /* or NULL */
 	const char *newer_setting;     /* the key of one that is set, and that version 0.2.0 refuses; or NULL */
+	uint64_t election_ns;          /* the member's election timeout, or 0 for that of its profile */
 	_Atomic unsigned int unsaved;  /* a bit for each marker that could not be saved in data_dir; relaxed */
 	_Atomic unsigned int synced;   /* and for each that this process has synced to disk; relaxed */
 	_Atomic uint64_t recording;    /* see host_note_recording */

@@ -8,6 +8,8 @@
 #include <weft_internal/overview.h>
 #include <weft_internal/query.h>
 
+#define HEARTBEATS_PER_ELECTION 6 /* unless both are set: see weft_member_opts */
+
 struct query_kinds {
 	struct host_summary summary;
 	struct host_query_sources host;
@@ -28,6 +30,8 @@ static int init_queries(struct weftd_service *service)
 	summary_query_add(context->queries, &kinds->summary, name);
 	kinds->host = (struct host_query_sources){config->access, config->member->data_dir, config->event_dir,
 						  config->cache.disk_dir, .newer_setting = config->newer_setting};
+	kinds->host.election_ns = config->member->election_timeout_ns
+					  ?: HEARTBEATS_PER_ELECTION * config->member->heartbeat_ns;
 	host_query_add(context->queries, &kinds->host);
 	context->host_query = &kinds->host;
 	return 0;

@@ -8,8 +8,12 @@
 #include <sys/param.h>
 #include <weft/log.h>
 
-/* A host that is cut off takes its list of recordings for current for up to 3 s, and leaves no unrecorded markers meanwhile. */
+/*
+ * A host that is cut off leaves no unrecorded markers until its lease ends, after up to 2.5 s plus two election timeouts. The
+ * wait outlasts that.
+ */
 #define WAIT_NS (4 * REPLAY_SECOND_NS)
+#define ELECTION_NS (REPLAY_SECOND_NS * 3 / 10) /* the default, which WAIT_NS includes */
 #define SAVE_NS (2 * REPLAY_SECOND_NS)
 #define QUERY_NS REPLAY_SECOND_NS
 #define BACKOFF_MIN_NS (REPLAY_SECOND_NS / 20)
@@ -83,7 +87,7 @@ static bool is_being_created(const struct recording_creation *creation)
 	return creation->entry && creation->entry->value.type != WEFT_VALUE_LIST && replay_now() < creation->wait_ns;
 }
 
-/* Whether an unconfirmed host has answered with a marker that fits the pattern, or has left the roster without an answer. */
+/* Whether an unconfirmed host has a marker that fits the pattern, is too old to have markers, or has left without an answer. */
 static bool finds_loss(const struct recording_creation *creation, const struct weft_value *answers,
 		       const struct weft_value *missing)
 {
@@ -98,11 +102,28 @@ static bool finds_loss(const struct recording_creation *creation, const struct w
 			return true;
 	}
 	for (size_t i = 0, count = count_hosts(stored); i < count; i++) {
+		struct weft_value answer;
+
 		host = weft_value_at(stored, i).string;
-		if (!has_host(missing, host) && weft_value_find(answers, host).type != WEFT_VALUE_MAP)
+		answer = weft_value_find(answers, host);
+		if (!has_host(missing, host) && weft_value_find(&answer, "unrecorded").type != WEFT_VALUE_STRING)
 			return true;
 	}
 	return false;
+}
+
+/* A lease uses the shortest election timeout of the voters, so that of any voter that answers is long enough. */
+static void extend_wait(struct recording_creation *creation, const struct weft_value *answers)
+{
+	for (size_t i = 0; creation->wait_ns && weft_value_key(answers, i); i++) {
+		struct weft_value answer = weft_value_at(answers, i),
+				  election = weft_value_find(&answer, "election_ns");
+
+		if (election.type == WEFT_VALUE_INTEGER && election.integer > (int64_t)ELECTION_NS)
+			creation->wait_ns = MAX(creation->wait_ns,
+						creation->began_ns + WAIT_NS +
+							2 * ((uint64_t)election.integer - ELECTION_NS));
+	}
 }
 
 /* A confirmation is final, so the stored list only shrinks, even if the recorders reach different hosts. */
@@ -140,6 +161,7 @@ static int take_reply(struct recording_creation *creation, const char *text)
 		return rc;
 	missing = weft_value_find(reply, "missing");
 	answers = weft_value_find(reply, "answer");
+	extend_wait(creation, &answers);
 	creation->has_loss = !is_being_created(creation) && finds_loss(creation, &answers, &missing);
 	rc = missing.type == WEFT_VALUE_LIST ? take_missing(creation, &missing)
 					     : weft_set_error(WEFT_EPROTO, "weftd has not asked the hosts");
@@ -237,7 +259,8 @@ static void begin_query(struct recording_creation *creation)
 
 void weft__recording_creation_init(struct recording_creation *creation, const char *name)
 {
-	*creation = (struct recording_creation){CREATION_WAITING, .name = name, .wait_ns = replay_now() + WAIT_NS};
+	*creation = (struct recording_creation){CREATION_WAITING, .name = name, .began_ns = replay_now()};
+	creation->wait_ns = creation->began_ns + WAIT_NS;
 	recording_pending_path(name, creation->path);
 	recording_loss_path(name, creation->loss_path);
 }
@@ -278,10 +301,15 @@ void weft__recording_creation_close(struct recording_creation *creation)
 void weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns)
 {
 	struct recording_creation creation;
+	uint64_t end_ns; /* leaves time to store the unconfirmed hosts */
 
 	weft__recording_creation_init(&creation, name);
-	creation.wait_ns = MIN(creation.wait_ns, deadline_ns);
+	end_ns = deadline_ns - MIN((deadline_ns - MIN(deadline_ns, creation.began_ns)) / 4, SAVE_NS / 4);
 	for (;;) {
+		if (replay_now() >= end_ns && replay_now() < creation.wait_ns) { /* a host may not leave markers yet */
+			creation.has_loss = creation.hosts && count_hosts(creation.hosts);
+			creation.wait_ns = 0;
+		}
 		advance(&creation, control, MIN(replay_now() + SAVE_NS, deadline_ns));
 		if (creation.state != CREATION_WAITING)
 			break;

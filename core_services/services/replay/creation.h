@@ -21,7 +21,7 @@ struct recording_creation {
 	bool is_querying, is_save_due;
 	bool has_loss;                 /* by a host that `hosts` no longer has */
 	uint64_t filter;               /* of the recording's pattern */
-	uint64_t wait_ns;              /* when the wait ends */
+	uint64_t began_ns, wait_ns;    /* when the wait began, and when it ends */
 	uint64_t query_ns, backoff_ns; /* when the next query begins, and the pause before it */
 	uint64_t save_ns;              /* the deadline of the last change of the key */
 	char path[VIEW_PATH_BYTES], loss_path[VIEW_PATH_BYTES], request[2048];

@@ -15,6 +15,8 @@
 #define SAVE_NS UINT64_C(3600000000000) /* or a cleaner of /var/tmp would take the saved list for unused */
 #define SETTLE_NS UINT64_C(4000000000)  /* for which the member serves before it deletes unrecorded markers */
 #define CLEAR_NS UINT64_C(60000000000)  /* a session also leaves a marker if weftd is only slow to answer */
+#define STALL_NS UINT64_C(1000000000)   /* between two looks at the store, after which the list counts as stale */
+#define EXPIRY_NS (STALL_NS * 3 / 2) /* the same for the bridge; longer, so that the runner announces each recovery */
 
 /* Call it after the bridge has saved the list: see weft__topic_recordings_mark. */
 static void set_newest_applied(struct daemon_recordings *recordings, uint64_t created)
@@ -45,10 +47,11 @@ static void apply(struct weft_work_item *item, unsigned int events)
 	weft__topic_bridge_set_store(recordings->bridge,
 				     recordings->has_peers && (recordings->is_enrolled || list->count),
 				     recordings->is_current);
-	if (recordings->is_clear_due && weft__topic_bridge_unrecorded(recordings->bridge, true))
-		set_newest_applied(recordings, recordings->newest_applied);
+	if (recordings->is_clear_due)
+		(void)weft__topic_bridge_unrecorded(recordings->bridge, true);
 	recordings->is_clear_due = false;
 	if (!recordings->is_list_due) {
+		set_newest_applied(recordings, recordings->newest_applied); /* the markers may have changed */
 		pthread_mutex_unlock(&recordings->lock);
 		return;
 	}
@@ -88,8 +91,10 @@ void recordings_attach(struct daemon_recordings *recordings, struct weft_worker 
 	recordings->is_applied = false;
 	recordings->is_enrolled = is_enrolled;
 	recordings->is_list_due = true;
-	if (bridge)
+	if (bridge) {
+		weft__topic_bridge_follow_store(bridge, &recordings->expiry_ns, &recordings->change);
 		weft_work_post(worker, &recordings->change, 1);
+	}
 	pthread_mutex_unlock(&recordings->lock);
 }
 
@@ -211,13 +216,25 @@ static void review_markers(struct daemon_recordings *recordings, const struct we
 	pthread_mutex_unlock(&recordings->lock);
 }
 
+/* After a pause of weftd, the bridge may answer its sessions before the member has noticed that it is out of date. */
+static bool renew_list(struct daemon_recordings *recordings, const struct weft_member *member, uint64_t now_ns)
+{
+	bool is_current = weft_member_phase(member) == WEFT_MEMBER_SERVING &&
+			  now_ns < recordings->followed_ns + STALL_NS;
+
+	recordings->followed_ns = now_ns;
+	if (is_current)
+		atomic_store_explicit(&recordings->expiry_ns, now_ns + EXPIRY_NS, memory_order_relaxed);
+	return is_current;
+}
+
 void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member, const char *host)
 {
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL);
-	bool is_current = weft_member_phase(member) == WEFT_MEMBER_SERVING;
+	uint64_t now_ns = weft_worker_renew_now(weft_member_worker(member));
+	bool is_current = renew_list(recordings, member, now_ns);
 	/* Until it first serves, the member has an old state. For a new session, that is better than none. */
 	bool is_known = recordings->is_known || is_current;
-	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
 	bool is_due = is_known != recordings->is_known || now_ns >= recordings->save_ns;
 	struct recording_list list;
 	bool has_peers = false;

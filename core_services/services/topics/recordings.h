@@ -26,6 +26,8 @@ struct recording_list {
 struct daemon_recordings {
 	uint64_t revision, save_ns; /* the runner's: that it has read, and when to pass it on again */
 	uint64_t clear_ns;          /* the runner's: when to look whether the unrecorded markers can go */
+	uint64_t followed_ns;       /* the runner's: when it last looked for changes */
+	_Atomic uint64_t expiry_ns; /* see weft__topic_bridge_follow_store */
 
 	pthread_mutex_t
 		lock; /* of the rest; only the runner changes list, is_known, is_current and has_peers, and only the overlay is_applied */

@@ -51,6 +51,13 @@ WEFT_API void weft__topic_bridge_set_primaries(struct weft_topic_bridge *bridge,
  * the store. Thread: the bridge's.
  */
 WEFT_API void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool has_peers, bool is_current);
+struct weft_work_item;
+/*
+ * Keeps both. The bridge's list is stale from *expiry_ns on, which another thread may renew. The bridge posts on_marker to its
+ * worker when it has created an unrecorded marker for a session. Thread: the bridge's, before it has saved a list.
+ */
+WEFT_API void weft__topic_bridge_follow_store(struct weft_topic_bridge *bridge, const _Atomic uint64_t *expiry_ns,
+					      struct weft_work_item *on_marker);
 /* The Bloom filter of a topic or a pattern, for loss notices and unrecorded markers. Thread: any. */
 WEFT_API uint64_t weft__topic_loss_filter(const char *pattern);
 /* Returns the filter of the host's unrecorded markers, and deletes them if `clears`. Thread: the bridge's. */

@@ -38,8 +38,10 @@ WEFT_API int weft__saved_recordings_open(uint64_t domain, const char *dir, const
  * An unrecorded marker is an empty file. It says that a flush has succeeded while the list of recordings may have been out of date.
  * Its name is the topic's weft__topic_loss_filter. weft__saved_recordings_write creates and deletes the markers' directories.
  */
-/* Creates one durably, unless no weftd has made a directory for it. Returns the system's error. */
-int weft__unrecorded_markers_add(uint64_t domain, const char *dir, uint64_t filter);
+/* Creates one durably. False: it finds no directory that it can write to. */
+bool weft__unrecorded_markers_add(uint64_t domain, const char *dir, uint64_t filter);
+/* Whether this user has a directory in /var/tmp, and one in dir unless that is "". */
+bool weft__unrecorded_markers_have_dirs(uint64_t domain, const char *dir);
 /* Returns the filter of the markers in this user's directories, and deletes them if `clears`. */
 uint64_t weft__unrecorded_markers_read(uint64_t domain, const char *dir, bool clears);
 

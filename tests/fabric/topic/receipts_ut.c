@@ -399,13 +399,13 @@ static void subscribers_exempt_a_stream_from_that_unless_it_has_a_producer(void)
 }
 
 static unsigned int marker_count;
-static bool is_in_saved_list;
+static enum topic_marking marking;
 
-static bool count_marker(struct topic_core *core, const struct topic_stream *marked)
+static enum topic_marking count_marker(struct topic_core *core, const struct topic_stream *marked)
 {
 	(void)core, (void)marked;
 	marker_count++;
-	return !is_in_saved_list;
+	return marking;
 }
 
 static void a_flush_with_subscribers_leaves_a_marker_unless_the_list_is_current(void)
@@ -417,7 +417,7 @@ static void a_flush_with_subscribers_leaves_a_marker_unless_the_list_is_current(
 		publish(1);
 		net.cores[NET_PUBLISHER]->list.mark = count_marker;
 		marker_count = 0;
-		is_in_saved_list = weftd == OUTDATED;
+		marking = weftd == OUTDATED ? TOPIC_MARKING_TOO_LATE : TOPIC_MARKED;
 		set_stale(weftd == STALE || weftd == OUTDATED);
 		step(200);
 		net.is_stopped[NET_BRIDGE(0)] = weftd == STOPPED;
@@ -428,6 +428,34 @@ static void a_flush_with_subscribers_leaves_a_marker_unless_the_list_is_current(
 		net.is_stopped[NET_BRIDGE(0)] = false;
 		CU_ASSERT(close_within(STEPS_MAX));
 		end(weftd == OUTDATED);
+	}
+}
+
+static void take_marker(struct topic_core *core, uint64_t filter)
+{
+	core->list.unrecorded |= filter;
+}
+
+static void a_session_that_cannot_write_a_marker_leaves_it_to_weftd_or_fails(void)
+{
+	for (unsigned int has_exited = 0; has_exited < 2; has_exited++) {
+		begin(0, 0);
+		publish(1);
+		net.cores[NET_PUBLISHER]->list = (struct topic_list_state){.is_saved = true, .mark = count_marker};
+		marking = TOPIC_MARKING_FAILED;
+		net.cores[NET_BRIDGE(0)]->list.on_unrecorded = take_marker;
+		set_stale(true);
+		if (has_exited)
+			net_kill(NET_BRIDGE(0));
+		weft__topic_confirmation_begin(net.cores[NET_PUBLISHER], stream);
+		step(2 * GRACE_STEPS);
+		CU_ASSERT(!topic_is_confirming(stream) && topic_is_unconfirmed(stream) == has_exited);
+		if (has_exited)
+			net_start(NET_BRIDGE(0));
+		else
+			CU_ASSERT(net.cores[NET_BRIDGE(0)]->list.unrecorded == weft__topic_loss_filter(stream->topic));
+		CU_ASSERT(close_within(STEPS_MAX));
+		end(has_exited);
 	}
 }
 
@@ -456,6 +484,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_flush_without_subscribers_needs_a_current_list),
 		SUITE_CASE(subscribers_exempt_a_stream_from_that_unless_it_has_a_producer),
 		SUITE_CASE(a_flush_with_subscribers_leaves_a_marker_unless_the_list_is_current),
+		SUITE_CASE(a_session_that_cannot_write_a_marker_leaves_it_to_weftd_or_fails),
 		SUITE_CASE(a_recording_from_an_outage_covers_the_messages_of_that_outage),
 		SUITE_CASE(a_closed_publisher_waits_for_recorders_that_start_later),
 		SUITE_CASE(without_recorders_it_waits_once_and_then_fails),
