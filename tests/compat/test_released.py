@@ -303,6 +303,15 @@ def test_a_log_a_cursor_and_a_group_survive_a_rollback(versions, cluster):
 
 
 @pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)
+def test_a_released_weftd_that_has_missed_a_recording_is_a_possible_loss(versions, cluster):
+    first, second = cluster.up(2, voters=1)
+    cluster.stop(second)
+    join_recording(first)
+    cluster.start(second, weftd=versions["old"].weftd)
+    eventually(lambda: "may have missed" in first.run("weft", "sub", "--until-caught-up", "t.>").stderr)
+
+
+@pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)
 def test_released_recorders_and_replays_take_the_large_blocks_of_a_new_primary(versions, cluster):
     def record(version, directory):
         recorder = host.start(*version.weft, "topics", "record", "t.>", "--dir", directory, "--name", "orders")

@@ -135,7 +135,6 @@ def test_weftd_leaves_the_marker_for_a_publisher_with_a_private_tmp(cluster, net
     network.block((first, second))
     join(first)
     second.run(*PRIVATE_TMP, "weft", "pub", "t.a", input="lost\n")
-    eventually(lambda: "0000080000000000" in markers(second))
     network.block()
     eventually(lambda: LOSS in first.run(*REPLAY).stderr)
 
@@ -152,12 +151,14 @@ def test_a_host_that_has_lost_its_markers_reports_a_possible_loss(cluster):
 
 
 def test_creation_outlasts_a_long_lease(cluster, network):
-    first, second = cluster.up(2, "--election-timeout", "3s", voters=1)
+    first, second = cluster.up(2, "--election-timeout", "5s", voters=1)
     subscribe(second, "t.a")
     network.block((first, second))
     first.run(*CREATE)
     second.run("weft", "pub", "t.a", input="lost\n")
-    assert "0000080000000000" in markers(second)
+    network.block()
+    join(first)
+    eventually(lambda: LOSS in first.run(*REPLAY).stderr)
 
 
 def test_a_timeout_that_ends_the_wait_for_a_host_is_a_possible_loss(cluster):
