@@ -92,13 +92,18 @@ static bool finds_loss(const struct recording_creation *creation, const struct w
 		       const struct weft_value *missing)
 {
 	const struct weft_value *stored = &creation->entry->value;
+	/* Until the list is stored, only this process knows which hosts have confirmed in time. */
+	const struct weft_value *unconfirmed = stored->type != WEFT_VALUE_LIST && creation->hosts ? creation->hosts
+												  : stored;
 	const char *host;
 
+	if (unconfirmed != stored && creation->has_loss)
+		return true;
 	for (size_t i = 0; (host = weft_value_key(answers, i)); i++) {
 		struct weft_value answer = weft_value_at(answers, i), filter = weft_value_find(&answer, "unrecorded");
 
 		if (filter.type == WEFT_VALUE_STRING && strtoull(filter.string, NULL, 16) & creation->filter &&
-		    is_unconfirmed(stored, host))
+		    is_unconfirmed(unconfirmed, host))
 			return true;
 	}
 	for (size_t i = 0, count = count_hosts(stored); i < count; i++) {
