@@ -10,14 +10,21 @@
 #include <weft_internal/replay_topics.h>
 
 #define PREFIX RECORDINGS_NAMESPACE "/"
+#define KEYS_MAX (4 * WEFT_RECORDINGS_MAX)
 #define KEY_BYTES 2048                  /* holds any key, or the search would not advance */
 #define SAVE_NS UINT64_C(3600000000000) /* or a cleaner of /var/tmp would take the saved list for unused */
+#define SETTLE_NS UINT64_C(4000000000)  /* for which the member serves before it deletes unrecorded markers */
+#define CLEAR_NS UINT64_C(60000000000)  /* a session also leaves a marker if weftd is only slow to answer */
+#define STALL_NS UINT64_C(1000000000)   /* between two looks at the store, after which the list counts as stale */
+#define EXPIRY_NS (STALL_NS * 3 / 2) /* the same for the bridge; longer, so that the runner announces each recovery */
 
+/* Call it after the bridge has saved the list: see weft__topic_recordings_mark. */
 static void set_newest_applied(struct daemon_recordings *recordings, uint64_t created)
 {
 	recordings->newest_applied = created;
 	if (recordings->host_query)
-		host_note_recording(recordings->host_query, created);
+		host_note_recording(recordings->host_query, created,
+				    created ? weft__topic_bridge_unrecorded(recordings->bridge, false) : 0);
 }
 
 void recordings_set_ready(struct daemon_recordings *recordings, struct host_query_sources *host_query)
@@ -40,7 +47,11 @@ static void apply(struct weft_work_item *item, unsigned int events)
 	weft__topic_bridge_set_store(recordings->bridge,
 				     recordings->has_peers && (recordings->is_enrolled || list->count),
 				     recordings->is_current);
+	if (recordings->is_clear_due)
+		(void)weft__topic_bridge_unrecorded(recordings->bridge, true);
+	recordings->is_clear_due = false;
 	if (!recordings->is_list_due) {
+		set_newest_applied(recordings, recordings->newest_applied); /* the markers may have changed */
 		pthread_mutex_unlock(&recordings->lock);
 		return;
 	}
@@ -80,8 +91,10 @@ void recordings_attach(struct daemon_recordings *recordings, struct weft_worker 
 	recordings->is_applied = false;
 	recordings->is_enrolled = is_enrolled;
 	recordings->is_list_due = true;
-	if (bridge)
+	if (bridge) {
+		weft__topic_bridge_follow_store(bridge, &recordings->expiry_ns, &recordings->change);
 		weft_work_post(worker, &recordings->change, 1);
+	}
 	pthread_mutex_unlock(&recordings->lock);
 }
 
@@ -129,9 +142,7 @@ static void read_list(const struct weft_member *member, struct recording_list *l
 	bool has_all = true;
 
 	memset(list, 0, sizeof *list);
-	for (int i = 0;
-	     i <= 4 * WEFT_RECORDINGS_MAX && weft_member_config_next(member, PREFIX, after, key, sizeof key) == 0;
-	     i++) {
+	for (int i = 0; i <= KEYS_MAX && weft_member_config_next(member, PREFIX, after, key, sizeof key) == 0; i++) {
 		bool is_view = strchr(key + strlen(PREFIX), '/'); /* only recorders read those */
 		bool is_read = !is_view && list->count < WEFT_RECORDINGS_MAX &&
 			       read_recording(member, key + strlen(PREFIX), &list->items[list->count]);
@@ -157,17 +168,78 @@ static void note_peer(const char *name, const char *address, bool has_overlay, v
 	*(bool *)has_peers |= *address != '\0';
 }
 
-void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member)
+static bool may_name(const struct weft_member *member, const char *path, const char *host)
+{
+	struct weft_config_entry entry;
+	char buffer[16384];
+
+	if (weft_member_config_get(member, RECORDINGS_NAMESPACE, path, buffer, sizeof buffer, &entry) < 0 ||
+	    entry.value.type != WEFT_VALUE_LIST)
+		return true;
+	for (size_t i = 0; weft_value_at(&entry.value, i).type == WEFT_VALUE_STRING; i++)
+		if (strcmp(weft_value_at(&entry.value, i).string, host) == 0)
+			return true;
+	return false;
+}
+
+/* Whether a recording may still ask this host for its unrecorded markers. */
+static bool is_unconfirmed(const struct weft_member *member, const char *host)
+{
+	char key[KEY_BYTES], after[KEY_BYTES] = "";
+
+	for (int i = 0; i <= KEYS_MAX && weft_member_config_next(member, PREFIX, after, key, sizeof key) == 0; i++) {
+		const char *path = key + strlen(PREFIX);
+
+		if (strcmp(strchrnul(path, '/'), RECORDING_PENDING_SUFFIX) == 0 && may_name(member, path, host))
+			return true;
+		stpcpy(after, key);
+	}
+	return false;
+}
+
+/* A member that serves knows each recording whose creation has returned, because that outlasts the member's lease. */
+static void review_markers(struct daemon_recordings *recordings, const struct weft_member *member, const char *host,
+			   bool is_current, uint64_t now_ns)
+{
+	bool is_due;
+
+	if (!is_current || !recordings->is_current)
+		recordings->clear_ns = now_ns + SETTLE_NS;
+	if (now_ns < recordings->clear_ns || !recordings->has_peers)
+		return;
+	is_due = !is_unconfirmed(member, host);
+	recordings->clear_ns = now_ns + (is_due ? CLEAR_NS : SETTLE_NS);
+	pthread_mutex_lock(&recordings->lock);
+	recordings->is_clear_due = is_due && recordings->bridge;
+	if (recordings->is_clear_due)
+		weft_work_post(recordings->worker, &recordings->change, 1);
+	pthread_mutex_unlock(&recordings->lock);
+}
+
+/* After a pause of weftd, the bridge may answer its sessions before the member has noticed that it is out of date. */
+static bool renew_list(struct daemon_recordings *recordings, const struct weft_member *member, uint64_t now_ns)
+{
+	bool is_current = weft_member_phase(member) == WEFT_MEMBER_SERVING &&
+			  now_ns < recordings->followed_ns + STALL_NS;
+
+	recordings->followed_ns = now_ns;
+	if (is_current)
+		atomic_store_explicit(&recordings->expiry_ns, now_ns + EXPIRY_NS, memory_order_relaxed);
+	return is_current;
+}
+
+void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member, const char *host)
 {
 	uint64_t revision = weft_member_changes(member, 0, NULL, NULL);
-	bool is_current = weft_member_phase(member) == WEFT_MEMBER_SERVING;
+	uint64_t now_ns = weft_worker_renew_now(weft_member_worker(member));
+	bool is_current = renew_list(recordings, member, now_ns);
 	/* Until it first serves, the member has an old state. For a new session, that is better than none. */
 	bool is_known = recordings->is_known || is_current;
-	uint64_t now_ns = weft_worker_now(weft_member_worker(member));
 	bool is_due = is_known != recordings->is_known || now_ns >= recordings->save_ns;
 	struct recording_list list;
 	bool has_peers = false;
 
+	review_markers(recordings, member, host, is_current, now_ns);
 	weft_member_peers(member, note_peer, &has_peers);
 	is_due |= has_peers != recordings->has_peers;
 	if (!is_due && revision == recordings->revision && is_current == recordings->is_current)
@@ -186,6 +258,7 @@ void recordings_follow(struct daemon_recordings *recordings, struct weft_member 
 	recordings->is_current = is_current;
 	recordings->has_peers = has_peers;
 	recordings->is_list_due |= is_due;
+	recordings->is_clear_due &= is_current && !is_due;
 	if (recordings->bridge)
 		weft_work_post(recordings->worker, &recordings->change, 1);
 	pthread_mutex_unlock(&recordings->lock);
