@@ -36,7 +36,9 @@ static int open_udp(struct leaf_port *port, const struct weft_net_address *addre
 	const struct in6_addr ip = ip_of(address);
 	uint16_t number;
 
-	if (fd >= 0 && weft__nic_choose(&(struct weft__nic_query){.ip = &ip}, &port->data.nic))
+	/* Overriding the route makes peers send all programs' packets to this NIC, where a strict filter would drop them. */
+	if (fd >= 0 && weft__nic_choose(&(struct weft__nic_query){.ip = &ip}, &port->data.nic) &&
+	    !weft__nic_has_strict_rp_filter(&port->data.nic))
 		(void)weft__nic_slower_in_subnet(&port->data.nic, port->data.slower_in_subnet);
 	return fd < 0 ? fd : weft__udp_adopt(fd, port->worker, out, &number);
 }

@@ -106,23 +106,36 @@ bool weft__nic_slower_route(const struct weft__nic *nic, const struct in6_addr *
 	return is_slower(name, nic);
 }
 
-static bool is_sysctl_set(const char *interface, const char *setting)
+/* A setting of one digit; 0 if it cannot be read. */
+static int read_sysctl(const char *interface, const char *setting)
 {
 	char path[128];
-	bool is_set;
+	int digit;
 	FILE *file;
 
 	snprintf(path, sizeof path, "/proc/sys/net/ipv4/conf/%s/%s", interface, setting);
 	file = fopen(path, "re");
 	if (!file)
-		return false;
-	is_set = fgetc(file) != '0';
+		return 0;
+	digit = fgetc(file);
 	fclose(file);
-	return is_set;
+	return digit == EOF ? 0 : digit - '0';
+}
+
+/* The kernel uses the higher of the two values. */
+static int effective_sysctl(const char *interface, const char *setting)
+{
+	int all = read_sysctl("all", setting), own = read_sysctl(interface, setting);
+
+	return all > own ? all : own;
+}
+
+bool weft__nic_has_strict_rp_filter(const struct weft__nic *nic)
+{
+	return IN6_IS_ADDR_V4MAPPED(&nic->ip) && effective_sysctl(nic->name, "rp_filter") == 1;
 }
 
 bool weft__nic_answers_all_arp(const char *name)
 {
-	return !is_sysctl_set("all", "arp_ignore") && !is_sysctl_set(name, "arp_ignore") &&
-	       !is_sysctl_set("all", "arp_filter") && !is_sysctl_set(name, "arp_filter");
+	return !effective_sysctl(name, "arp_ignore") && !effective_sysctl(name, "arp_filter");
 }

@@ -261,12 +261,25 @@ def test_a_job_avoids_rdma_if_weftd_does(rack: Rack, rank: Path) -> None:
     assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2 and not device["opens"]
 
 
-def test_data_leaves_by_the_fast_one_of_two_ports_in_a_subnet(network: Network, rank: Path) -> None:
+def add_servers_in_one_subnet(network: Network, rp_filter: int) -> list[Host]:
     hosts = add_servers(network, 2)
     for number, host in enumerate(hosts, 1):
         network.switch.run("ip", "link", "set", f"f{number}", "master", "br0")
         host.run("sh", "-ec", f"""ip address flush eth1; ip address add 10.77.0.10{number}/24 dev eth1
-            echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter /proc/sys/net/ipv4/conf/*/arp_ignore""")
+            cd /proc/sys/net/ipv4/conf; echo {rp_filter} | tee */rp_filter; echo 0 | tee */arp_ignore""")
+    return hosts
+
+
+def test_weftd_cuts_off_no_program_under_strict_reverse_path_filtering(network: Network, rank: Path) -> None:
+    hosts = add_servers_in_one_subnet(network, rp_filter=1)
+    form_cluster(hosts)
+    await_status(hosts[0], "from 10.77.0.102 uses a slower network than the data NIC: the kernel routes it over eth0")
+    assert not any(host.run("ip", "-4", "neighbour", "show", "dev", "eth1").stdout for host in hosts)
+    assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2
+
+
+def test_data_leaves_by_the_fast_one_of_two_ports_in_a_subnet(network: Network, rank: Path) -> None:
+    hosts = add_servers_in_one_subnet(network, rp_filter=0)
     form_cluster(hosts)
     eventually(lambda: fetch(*hosts) or json.loads(
         hosts[0].run("ip", "-s", "-json", "link", "show", "eth1").stdout)[0]["stats64"]["tx"]["bytes"] > 8 * MIB)

@@ -22,5 +22,7 @@ bool weft__nic_slower_in_subnet(const struct weft__nic *nic, char name[IF_NAMESI
 bool weft__nic_slower_route(const struct weft__nic *nic, const struct in6_addr *to, char name[IF_NAMESIZE]);
 /* Whether that interface answers ARP requests for the addresses of others. */
 bool weft__nic_answers_all_arp(const char *name);
+/* Whether the NIC drops packets from addresses that the kernel would answer by another interface. */
+bool weft__nic_has_strict_rp_filter(const struct weft__nic *nic);
 
 #endif
