@@ -117,20 +117,21 @@ static bool has_default_route(const struct weft__nic *nic)
 	return found;
 }
 
-static bool is_stable(const struct in6_addr *ip)
+/* The IFA_F_ flags of an IPv6 address; 0 for IPv4. */
+static unsigned long address_flags(const struct in6_addr *ip)
 {
 	FILE *file = IN6_IS_ADDR_V4MAPPED(ip) ? NULL : fopen("/proc/thread-self/net/if_inet6", "re");
 	char line[128], hex[2 * sizeof *ip + 1], flags[9] = "0";
 
 	if (!file)
-		return true;
+		return 0;
 	for (size_t i = 0; i < sizeof *ip; i++)
 		snprintf(hex + 2 * i, 3, "%02x", ip->s6_addr[i]);
 	while (fgets(line, sizeof line, file))
 		if (strncmp(line, hex, strlen(hex)) == 0 && sscanf(line, "%*s %*s %*s %*s %8s", flags) == 1)
 			break;
 	fclose(file);
-	return !(strtoul(flags, NULL, 16) & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED));
+	return strtoul(flags, NULL, 16);
 }
 
 bool weft__ip_of_socket_address(const struct sockaddr *from, struct in6_addr *out)
@@ -148,6 +149,7 @@ bool weft__ip_of_socket_address(const struct sockaddr *from, struct in6_addr *ou
 static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 {
 	bool is_v4 = IN6_IS_ADDR_V4MAPPED(&nic->ip);
+	unsigned long flags = address_flags(&nic->ip);
 	size_t first = is_v4 ? 12 : 0;
 	char text[INET6_ADDRSTRLEN];
 	struct in6_addr mask;
@@ -158,7 +160,9 @@ static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 	nic->prefix_bits = 8 * (unsigned int)first;
 	for (size_t i = first; i < sizeof mask; i++)
 		nic->prefix_bits += (unsigned int)__builtin_popcount(mask.s6_addr[i]);
-	nic->is_stable = is_stable(&nic->ip);
+	nic->is_stable = !(flags & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED));
+	/* No socket can bind an address that has not passed duplicate address detection. */
+	nic->is_running &= (flags & (IFA_F_TENTATIVE | IFA_F_OPTIMISTIC)) != IFA_F_TENTATIVE;
 	/* A host that routes over several NICs has its own address on the loopback interface. */
 	nic->is_loopback = is_v4 ? nic->ip.s6_addr[first] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&nic->ip);
 	nic->has_default_route = !(entry->ifa_flags & IFF_LOOPBACK) && has_default_route(nic);

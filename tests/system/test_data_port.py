@@ -339,3 +339,10 @@ def test_a_rank_keeps_off_the_default_route_if_it_is_open_or_restricted(network:
     start_step(hosts, rank, "circulate", env=env)[0].expect("round 1")
     sockets = hosts[0].run("ss", "-uan").stdout
     assert "10.78.0.1:" in sockets and "10.77.0.1:" not in sockets
+
+
+def test_a_job_avoids_an_address_that_is_still_tentative(network: Network, rank: Path) -> None:
+    hosts = add_servers(network, 2)
+    hosts[1].run("sh", "-ec", """ip address flush eth1; echo 1000 >/proc/sys/net/ipv6/conf/eth1/dad_transmits
+        ip address add fd78::2/64 dev eth1""")
+    assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2
