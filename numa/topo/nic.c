@@ -16,6 +16,7 @@
 
 #define INTERFACES "/sys/class/net/"
 #define DEVICES "{,lower_*/,lower_*/lower_*/}device" /* of an interface, and of those below it */
+#define GID_INTERFACES "/sys/class/infiniband/*/ports/*/gid_attrs/ndevs/"
 #define PATH_BYTES 256
 #define HOST_BITS 128u
 
@@ -84,16 +85,21 @@ static bool read_hardware(struct weft__nic *nic)
 	return found;
 }
 
-/* Soft-RoCE is not listed below its NIC's device, but it names the interface of each GID. */
+/*
+ * Soft-RoCE is not listed below its NIC's device, and a container's macvlan has no device, but each GID names its interface. The
+ * tables are long, and only an interface on top of another can have a late entry.
+ */
 static bool has_rdma(const char *name)
 {
+	const char *gids = read_number(name, "iflink") == read_number(name, "ifindex") ? GID_INTERFACES "?"
+										       : GID_INTERFACES "*";
 	char text[PATH_BYTES];
 	glob_t names = {0};
 	bool found;
 
 	snprintf(text, sizeof text, INTERFACES "%s/" DEVICES "/infiniband", name);
 	found = glob(text, GLOB_BRACE, NULL, &names) == 0;
-	if (!found && glob("/sys/class/infiniband/*/ports/*/gid_attrs/ndevs/?", GLOB_NOSORT, NULL, &names) == 0)
+	if (!found && glob(gids, GLOB_NOSORT, NULL, &names) == 0)
 		for (size_t i = 0; i < names.gl_pathc && !found; i++)
 			found = read_line(names.gl_pathv[i], "", text, sizeof text) && strcmp(text, name) == 0;
 	globfree(&names);

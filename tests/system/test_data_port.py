@@ -346,3 +346,11 @@ def test_a_job_avoids_an_address_that_is_still_tentative(network: Network, rank:
     hosts[1].run("sh", "-ec", """ip address flush eth1; echo 1000 >/proc/sys/net/ipv6/conf/eth1/dad_transmits
         ip address add fd78::2/64 dev eth1""")
     assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2
+
+
+def test_a_container_finds_rdma_late_in_the_gid_table(rack: Rack, rank: Path) -> None:
+    hosts, (device, _) = rack(2)
+    hosts[0].run("sh", "-ec", """mount -t tmpfs none /sys/class; cd /sys/class
+        gids=infiniband/model0/ports/1/gid_attrs/ndevs; mkdir -p net/eth1 $gids
+        echo 3 >net/eth1/ifindex; echo 9 >net/eth1/iflink; echo eth1 >$gids/15""")
+    assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2 and device["opens"]
