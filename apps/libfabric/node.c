@@ -14,7 +14,6 @@
 static int open_node(struct wfi_ep *ep)
 {
 	char name[WEFT_NAME_MAX], listen[WFI_ADDRESS_TEXT];
-	bool is_bound = !IN6_IS_ADDR_UNSPECIFIED(&ep->address.networks[0].ip);
 	struct weft_node_opts opts;
 	int rc = ep->address.id ? 0 : weft_random_system(&ep->address.id);
 
@@ -30,8 +29,7 @@ static int open_node(struct wfi_ep *ep)
 	ep->chooses_network = opts.listen && !ep->address.networks[0].port &&
 			      !strcmp(wfi_param("network") ?: "", "auto");
 	if (rc == 0 && ep->chooses_network)
-		return weft__job_open_fastest(&opts, wfi_param("iface"), is_bound ? 1 : WFI_NETWORKS_MAX,
-					      wmpi_is_first_rank(), &ep->node);
+		return weft__job_open_fastest(&opts, wfi_param("iface"), wmpi_is_first_rank(), &ep->node);
 	return rc < 0 ? rc : weft_node_open(&opts, &ep->node);
 }
 

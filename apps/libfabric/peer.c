@@ -94,7 +94,9 @@ static void locate(struct wfi_peer *peer, const struct wfi_address *address)
 	if (*networks && ep->chooses_network && wmpi_is_first_on_host())
 		weft__job_explain_fallback(ep->node, networks);
 	if (*networks)
-		rc = (ep->chooses_network ? weft__job_set_peer : weft_node_set_peer)(ep->node, name, networks);
+		rc = weft_node_set_peer(ep->node, name,
+					ep->chooses_network ? weft__job_common_addresses(ep->node, networks)
+							    : networks);
 	else
 		rc = weft_set_error(WEFT_EUNREACHABLE, "it is on another host and listens on no network: give all "
 						       "processes the variables that `weft mpi-env` prints");

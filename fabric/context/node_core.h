@@ -23,7 +23,6 @@ struct weft__rail {
 	const struct weft_net_driver *net; /* whose addresses it has; NULL: the machine's own */
 	bool datagrams;                    /* net carries its packets, too */
 	bool is_optional;                  /* a worker whose port did not open does without it; only the last rail */
-	bool is_fallback;                  /* see WEFT__NODE_FALLBACK_ADDRESS */
 	struct weft_device *device;
 };
 

@@ -29,6 +29,7 @@
 struct bootstrap {
 	struct weft_job *job;
 	uint8_t key[WEFT_KEY_BYTES];
+	bool chooses_network;  /* the user has not */
 	const char *interface; /* to choose it on; NULL: any */
 };
 
@@ -177,7 +178,7 @@ static int choose_network(struct bootstrap *bootstrap, const struct weft_job_opt
 	node->listen = address;
 	if (network && strcmp(network, "auto") != 0 && strncmp(network, "auto:", 5) != 0)
 		return weft__job_listen_address(network, address, size_bytes);
-	bootstrap->job->chooses_network = true;
+	bootstrap->chooses_network = true;
 	bootstrap->interface = network && network[4] ? network + 5 : NULL;
 	return weft__job_choose_interface("udp", bootstrap->interface, address, size_bytes);
 }
@@ -219,8 +220,8 @@ static int open_node(struct bootstrap *bootstrap, const struct weft_job_opts *op
 		node.linger_ns = LINGER_NS;
 		job->final_flush_ns = TIMEOUT_NS;
 	}
-	rc = job->chooses_network
-		     ? weft__job_open_fastest(&node, bootstrap->interface, ADDRESSES_MAX, job->rank == 0, &job->node)
+	rc = bootstrap->chooses_network
+		     ? weft__job_open_fastest(&node, bootstrap->interface, job->rank == 0, &job->node)
 		     : weft_node_open(&node, &job->node);
 	if (rc < 0)
 		return rc;
@@ -240,9 +241,11 @@ static int take_addresses(void *user, unsigned int rank, char *value)
 	if (value[0] != '+' || (is_remote && !value[1]))
 		return weft_set_error(WEFT_EPEERRESET, "rank %u on %s could not open its node: see its output", rank,
 				      weft_job_host_name(job, rank));
-	if (is_remote && !(peer->addresses = strdup(value + 1)))
+	if (is_remote &&
+	    !(peer->addresses = strdup(bootstrap->chooses_network ? weft__job_common_addresses(job->node, value + 1)
+								  : value + 1)))
 		return weft_set_error(WEFT_ENOMEM, "no memory for the addresses of %u ranks", job->size);
-	if (is_remote && job->chooses_network && weft_job_local_rank(job) == 0)
+	if (is_remote && bootstrap->chooses_network && weft_job_local_rank(job) == 0)
 		weft__job_explain_fallback(job->node, peer->addresses);
 	return 0;
 }

@@ -74,8 +74,7 @@ struct weft_job {
 	struct job_requests *requests; /* NULL unless the job is threaded */
 	uint8_t features;              /* the job_feature bits that all ranks have */
 	bool skips_final_barrier;
-	bool chooses_network; /* the user has not; only the root has it */
-	bool stripes;         /* its node has several workers for large messages */
+	bool stripes; /* its node has several workers for large messages */
 
 	enum job_failure failure;
 	unsigned int failed_rank, noticed_by;

@@ -23,13 +23,11 @@ bool weft__job_allows_verbs(const char *security);
  * first on the fastest RDMA network that its security allows. Without RDMA or an interface, that is weftd's DPDK NIC, if
  * there is one. Links then use it where both ends have it, and UDP otherwise. With ud, they open over UDP and then move.
  * With `explains`, it says on standard error when it uses UDP in spite of RDMA, or what a faster network would need.
- * Without an interface, and if the caller can publish max_addresses, the node listens last on a slower NIC with the default
- * route. That fallback serves the hosts that lack the fast NIC.
  */
-int weft__job_open_fastest(const struct weft_node_opts *opts, const char *interface, unsigned int max_addresses,
-			   bool explains, struct weft_node **out);
-/* For such a node: as weft_node_set_peer, without the addresses that the node cannot reach or does not need. */
-int weft__job_set_peer(struct weft_node *node, const char *name, const char *addresses);
+int weft__job_open_fastest(const struct weft_node_opts *opts, const char *interface, bool explains,
+			   struct weft_node **out);
+/* For such a node: a peer's addresses without its DPDK NIC, if the node has none, since its own NIC may not reach that. */
+const char *weft__job_common_addresses(const struct weft_node *node, const char *peer_addresses);
 /* For such a node: says once in a process that a peer is reached over UDP, if only the node has RDMA, or by a slower NIC. */
 void weft__job_explain_fallback(const struct weft_node *node, const char *peer_addresses);
 

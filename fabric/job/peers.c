@@ -4,7 +4,6 @@
  * control channel. A failure is flooded over those links, which include the tree of the collectives and so reach every rank.
  */
 #include "job/group.h"
-#include "job/network.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -190,8 +189,7 @@ int weft__job_open_sender(struct weft_job *root, struct weft_channel *channel, u
 
 	snprintf(name, sizeof name, "%s%u", root->prefix, rank);
 	if (root->peers[rank].addresses)
-		rc = (root->chooses_network ? weft__job_set_peer : weft_node_set_peer)(root->node, name,
-										       root->peers[rank].addresses);
+		rc = weft_node_set_peer(root->node, name, root->peers[rank].addresses);
 	return rc < 0 ? rc : weft_sender_open(root->worker, channel, name, opts, out);
 }
 

@@ -13,7 +13,6 @@
 #include "node/simulated.h"
 #include "path/stripe/striping.h"
 
-#include <net/if.h>
 #include <weft/cpuset.h>
 
 struct weft__thread {
@@ -35,11 +34,10 @@ struct weft_node {
 	struct weft_cpuset chosen_runner_cpus; /* runner_cores; empty: no choice */
 	struct weft__hosts hosts;
 	struct weft__join join;
-	struct weft_switch *shared;           /* NULL: it forwards no packets for others */
-	struct weft_node *within;             /* which does that for it, see node/share.h; NULL: none */
-	int member_cpu;                       /* where that one's worker runs; -1: anywhere */
-	_Atomic bool goes_beyond;             /* it may use addresses beyond this machine */
-	char fallback_interface[IF_NAMESIZE]; /* of the rail that is_fallback */
+	struct weft_switch *shared; /* NULL: it forwards no packets for others */
+	struct weft_node *within;   /* which does that for it, see node/share.h; NULL: none */
+	int member_cpu;             /* where that one's worker runs; -1: anywhere */
+	_Atomic bool goes_beyond;   /* it may use addresses beyond this machine */
 	struct weft__node_security security;
 
 	uint64_t leaving; /* a bit for each context that is being detached; under core.lock */

@@ -68,7 +68,7 @@ static int check(const struct weft_node_opts *opts)
 		return weft_set_error(WEFT_EINVAL, "links_max %u, channels_max %u: a node needs at least one of each",
 				      opts->links_max, opts->channels_max);
 	if (opts->flags & ~(uint64_t)(WEFT_NODE_MANY_PEERS | WEFT_NODE_PSK_ONLY | WEFT__NODE_LAST_ADDRESS_FIRST |
-				      WEFT__NODE_LAZY_MEMORY | WEFT__NODE_FALLBACK_ADDRESS))
+				      WEFT__NODE_LAZY_MEMORY))
 		return weft_set_error(WEFT_EINVAL, "flags %#llx: some are unknown; use a newer weft",
 				      (unsigned long long)opts->flags);
 	if (!opts->connections_max)

@@ -264,8 +264,7 @@ static void look_for_lacks(struct weft_node *node)
 		weft__node_degrade(&node->core, WEFT_REQUIRE_INVARIANT_CLOCK, "the clock is %s: %s", clock.source,
 				   clock.reason);
 	for (unsigned int i = 0; i < node->core.rail_count; i++)
-		if (!node->core.rails[i].is_fallback &&
-		    !(node->core.rails[i].driver->caps & (WEFT_DRIVER_SHARES | WEFT_DRIVER_PLACES)))
+		if (!(node->core.rails[i].driver->caps & (WEFT_DRIVER_SHARES | WEFT_DRIVER_PLACES)))
 			weft__node_degrade(&node->core, WEFT_REQUIRE_ZERO_COPY, "driver %s copies every message",
 					   node->core.rails[i].driver->name);
 }

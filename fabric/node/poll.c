@@ -126,11 +126,8 @@ static inline __attribute__((always_inline)) unsigned int receive_from(struct we
 
 static __attribute__((noinline)) unsigned int receive_from_network(struct weft__context *context, unsigned int rail)
 {
-	unsigned int count;
+	unsigned int count = receive_from(context, rail);
 
-	if (WEFT_UNLIKELY(context->node->rails[rail].is_fallback) && weft__path_skips_poll(context->ports[rail]))
-		return 0;
-	count = receive_from(context, rail);
 	if (context->node->rails[rail].datagrams)
 		return count + weft__receive_offer(context, context->ports[rail]);
 	return count + (context->ports[rail]->driver->offer ? weft__receive_driver_offers(context->ports[rail]) : 0);

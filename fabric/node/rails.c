@@ -13,8 +13,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <weft_internal/local_socket.h>
-#include <weft_internal/nic_route.h>
-#include <weft_internal/node_flags.h>
 
 /* ---- one rail ---- */
 
@@ -175,21 +173,6 @@ static int open_simulated(struct weft_node *node, const struct weft_node_opts *o
 
 /* ---- what to listen on ---- */
 
-static int open_fallback(const struct weft__opening *opening, const struct weft__network *network, const char *text)
-{
-	struct weft_node *node = opening->node;
-	const char *address = strchr(text, ':') + 1;
-	struct weft__nic nic;
-	int rc = weft__network_check(network, address, opening->has_security)
-			 ?: open_network(node, opening->opts, network, address);
-
-	if (rc == 0 && weft__nic_of_address(text, &nic)) {
-		node->core.rails[node->core.rail_count - 1].is_fallback = true;
-		memcpy(node->fallback_interface, nic.name, sizeof nic.name);
-	}
-	return rc;
-}
-
 static int listen_on(const struct weft__opening *opening, const char *text)
 {
 	char name[WEFT_NAME_MAX + 1], numeric[WEFT_NET_TEXT_MAX];
@@ -201,9 +184,6 @@ static int listen_on(const struct weft__opening *opening, const char *text)
 		rc = weft__network_find(opening->node, name, &network);
 	if (rc < 0)
 		return rc;
-	if (opening->node->core.opts.flags & WEFT__NODE_FALLBACK_ADDRESS && strcmp(name, "udp") == 0 &&
-	    rail_of(opening->node, &network))
-		return open_fallback(opening, &network, text);
 	/* Where each address has a card of its own a node may have several, as it may of the host's shared networks. */
 	if (!network.driver->near && *address != '@' && rail_of(opening->node, &network))
 		return weft_set_error(WEFT_EINVAL, "listen: %s is named twice, a node has one address on each network",
@@ -309,29 +289,13 @@ static bool rail_reaches(const struct weft__rail *rail, const char *address, con
 				 (!is_loopback(rail->net, own) || is_loopback(rail->net, address)));
 }
 
-/* Whether the next rail is the fallback, and the kernel would send this rail's packets by its interface, or not at all. */
-static bool needs_fallback(const struct weft_node *node, unsigned int rail, const char *address)
-{
-	char own[WEFT_DEVICE_ADDRESS_MAX + sizeof "udp:"], peer[WEFT_HOST_PORT_MAX + sizeof "udp:"];
-	struct weft__route route;
-	struct in6_addr from, to;
-
-	if (rail + 1 == node->core.rail_count || !node->core.rails[rail + 1].is_fallback ||
-	    !rail_reaches(&node->core.rails[rail + 1], address, ""))
-		return false;
-	snprintf(peer, sizeof peer, "udp:%s", address);
-	return weft_node_address(node, rail - 1, own, sizeof own) == 0 && weft__ip_of_address(own, &from) &&
-	       weft__ip_of_address(peer, &to) &&
-	       (!weft__route_get(&from, &to, &route) || strcmp(route.interface, node->fallback_interface) == 0);
-}
-
 /* 0: none that is open. */
 static unsigned int find_rail(const struct weft_node *node, const struct weft__network *network, const char *address,
 			      const char *near)
 {
 	for (unsigned int i = 1; i < node->core.rail_count; i++)
 		if (node->core.rails[i].driver == network->driver && rail_reaches(&node->core.rails[i], address, near))
-			return i + needs_fallback(node, i, address);
+			return i;
 	return 0;
 }
 

@@ -52,8 +52,6 @@ bool weft__is_reset(const void *packet, uint32_t len_bytes);
 bool weft__path_has_unread(struct weft_port *port);
 /* Whether the last poll of the net has returned any packet. */
 bool weft__path_has_received(struct weft_port *port);
-/* Holds in most calls while the port has no path, and so can only get stray packets. Skipping it saves a system call. */
-bool weft__path_skips_poll(struct weft_port *port);
 
 /* Packets sent and received so far. Chunks and ACKs deliver no frame, so only this shows that a transfer is moving. */
 uint64_t weft__path_packet_count(struct weft_port *port);

@@ -12,8 +12,6 @@
 #include <sys/param.h>
 #include <weft/errors.h>
 
-#define IDLE_POLL_PERIOD 64u
-
 static void init_lists(struct weft__path_port *port)
 {
 	struct weft_list *lists[] = {
@@ -127,15 +125,6 @@ void weft__path_flush(struct weft_port *base)
 		flush_dirty(port);
 	base->flush_due = !weft_list_empty(&port->tx.dirty);
 	port->rx.clock_is_new = false; /* what is sent from now on answers nothing of this turn */
-}
-
-bool weft__path_skips_poll(struct weft_port *base)
-{
-	struct weft__path_port *port = weft__port_of(base);
-
-	return weft_list_empty(&port->paths) && weft_list_empty(&port->lifecycle.closing) &&
-	       weft_list_empty(&port->lifecycle.ended) && !port->rx.packet_count && !port->migration.is_armed &&
-	       ++port->rx.idle_polls % IDLE_POLL_PERIOD;
 }
 
 static unsigned int reap(struct weft_port *base, uint64_t *cookies, unsigned int max)

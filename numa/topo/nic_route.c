@@ -61,49 +61,38 @@ static void add_address(struct route_message *message, unsigned short type, cons
 	message->header.nlmsg_len += attribute.rta_len;
 }
 
-bool weft__route_get(const struct in6_addr *from, const struct in6_addr *to, struct weft__route *out)
+/* The index of the route's interface, as `ip route get TO from FROM` finds it; 0: unknown. */
+static unsigned int interface_of_route(const struct in6_addr *from, const struct in6_addr *to)
 {
 	bool is_v4 = IN6_IS_ADDR_V4MAPPED(to);
 	struct route_message message = {.header = {.nlmsg_len = NLMSG_LENGTH(sizeof message.route),
 						   .nlmsg_type = RTM_GETROUTE,
 						   .nlmsg_flags = NLM_F_REQUEST},
 					.route = {.rtm_family = is_v4 ? AF_INET : AF_INET6,
-						  .rtm_dst_len = is_v4 ? 32 : 128}};
-	int fd = from && is_v4 != IN6_IS_ADDR_V4MAPPED(from)
-			 ? -1
-			 : socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
+						  .rtm_dst_len = is_v4 ? 32 : 128,
+						  .rtm_src_len = is_v4 ? 32 : 128}};
+	int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
 	unsigned int index = 0;
 	ssize_t left = 0;
 
-	*out = (struct weft__route){0};
 	if (fd < 0)
-		return false;
-	if (from) {
-		message.route.rtm_src_len = message.route.rtm_dst_len;
-		add_address(&message, RTA_SRC, from);
-	}
+		return 0;
+	add_address(&message, RTA_SRC, from);
 	add_address(&message, RTA_DST, to);
 	if (send(fd, &message, message.header.nlmsg_len, 0) > 0)
 		left = recv(fd, &message, sizeof message, 0) - (ssize_t)NLMSG_LENGTH(sizeof message.route);
 	close(fd);
 	if (message.header.nlmsg_type != RTM_NEWROUTE)
-		return false;
-	for (struct rtattr *at = (void *)message.attributes; RTA_OK(at, left); at = RTA_NEXT(at, left)) {
+		return 0;
+	for (struct rtattr *at = (void *)message.attributes; RTA_OK(at, left); at = RTA_NEXT(at, left))
 		if (at->rta_type == RTA_OIF && RTA_PAYLOAD(at) == sizeof index)
 			memcpy(&index, RTA_DATA(at), sizeof index);
-		out->has_gateway |= at->rta_type == RTA_GATEWAY || at->rta_type == RTA_VIA;
-	}
-	return if_indextoname(index, out->interface);
+	return index;
 }
 
 bool weft__nic_slower_route(const struct weft__nic *nic, const struct in6_addr *to, char name[IF_NAMESIZE])
 {
-	struct weft__route route;
-
-	if (!nic->speed_mbps || !weft__route_get(&nic->ip, to, &route))
-		return false;
-	memcpy(name, route.interface, IF_NAMESIZE);
-	return is_slower(name, nic);
+	return nic->speed_mbps && if_indextoname(interface_of_route(&nic->ip, to), name) && is_slower(name, nic);
 }
 
 /* A setting of one digit; 0 if it cannot be read. */

@@ -8,7 +8,7 @@ import pytest
 
 from harness import Host, Network, Process, eventually
 from job_helpers import outputs, start_step
-from mpi_helpers import has_components, mpirun, path_fixture, scenes_fixture, settings  # noqa: F401
+from mpi_helpers import has_components, mpirun, scenes_fixture, settings  # noqa: F401
 from server_helpers import MIB, RdmaDevice, add_servers, await_status, enroll, fetch, form_cluster, set_mtu
 
 pytestmark = pytest.mark.ci
@@ -295,56 +295,11 @@ def test_status_names_a_route_that_avoids_the_data_nic(network: Network) -> None
     await_status(hosts[0], "from 10.78.0.2 uses a slower network than the data NIC: the kernel routes it over eth0")
 
 
-def eth0_bytes(host: Host) -> int:
-    return json.loads(host.run("ip", "-s", "-json", "link", "show", "eth0").stdout)[0]["stats64"]["rx"]["bytes"]
-
-
-@pytest.mark.parametrize("address", [None, *(pytest.param(address, marks=pytest.mark.full) for address in (
-    "10.79.0.3/24", "fd78::3/64 nodad"))])
-def test_a_job_reaches_a_host_that_is_not_on_the_fast_network(network: Network, rank: Path,
-                                                              address: str | None) -> None:
-    hosts = add_servers(network, 3)
-    network.switch.run("ip", "link", "set", "f3", "nomaster")
-    hosts[2].run("sh", "-ec", "ip address flush eth1" + f"; ip address add {address} dev eth1" * bool(address))
-    ranks = start_step(hosts, rank, "circulate", env=NO_TIMEOUT)
-    ranks[0].expect("round 100")
-    finish(hosts[0], ranks)
-    assert "using a slower network to reach udp:10.78.0.1:" in ranks[2].stderr
-    assert eth0_bytes(hosts[1]) < MIB < eth0_bytes(hosts[2])  # the second host receives from the first
-
-
-def test_a_host_with_only_a_routed_fast_nic_does_not_try_the_slow_network(network: Network, rank: Path) -> None:
-    first, second = hosts = add_servers(network, 2)
-    network.switch.run("sh", "-ec", """ip address add 10.78.0.254/24 dev br1; ip address add 10.79.0.254/24 dev br1
-        echo 1 >/proc/sys/net/ipv4/ip_forward""")
-    first.run("ip", "route", "add", "10.79.0.0/24", "via", "10.78.0.254")
-    second.run("sh", "-ec", """ip link delete eth0; ip address flush eth1; ip address add 10.79.0.2/24 dev eth1
-        ip route add default via 10.79.0.254""")
-    ranks = start_step(hosts, rank, "marker", env=NO_TIMEOUT)
-    assert outputs(ranks) == ["ok\n"] * 2 and "slower" not in ranks[1].stderr
-
-
-@pytest.mark.full
-def test_mpi_reaches_a_host_without_the_fast_nic(network: Network, scenes: Path, path: list[str]) -> None:
-    hosts = add_servers(network, 2)
-    hosts[0].run("ip", "address", "flush", "eth1")
-    command = mpirun(hosts, scenes, 100000, options=["--mca", "oob_tcp_if_include", "eth0"])
-    assert hosts[0].run(*command, env=settings(hosts[0], *path)).stdout.count("done") == 2
-
-
-@pytest.mark.parametrize("env", [{"WEFT_SECURITY": "none"}, {"WEFT_JOB_NETWORK": "auto:eth1"}])
-def test_a_rank_keeps_off_the_default_route_if_it_is_open_or_restricted(network: Network, rank: Path,
-                                                                        env: dict[str, str]) -> None:
-    hosts = add_servers(network, 2)
-    start_step(hosts, rank, "circulate", env=env)[0].expect("round 1")
-    sockets = hosts[0].run("ss", "-uan").stdout
-    assert "10.78.0.1:" in sockets and "10.77.0.1:" not in sockets
-
-
 def test_a_job_avoids_an_address_that_is_still_tentative(network: Network, rank: Path) -> None:
     hosts = add_servers(network, 2)
-    hosts[1].run("sh", "-ec", """ip address flush eth1; echo 1000 >/proc/sys/net/ipv6/conf/eth1/dad_transmits
-        ip address add fd78::2/64 dev eth1""")
+    for number, host in enumerate(hosts, 1):
+        host.run("sh", "-ec", f"""ip address flush eth1; echo 1000 >/proc/sys/net/ipv6/conf/eth1/dad_transmits
+            ip address add fd78::{number}/64 dev eth1""")
     assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2
 
 

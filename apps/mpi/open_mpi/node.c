@@ -20,7 +20,6 @@
 
 #define SECOND UINT64_C(1000000000)
 #define TAKE_OVER_MS 10
-#define ADDRESSES_MAX 3
 
 struct wompi_transport wompi;
 
@@ -118,10 +117,8 @@ static int add_address(const char *driver, char listen[WOMPI_ADDRESS_BYTES])
 		return 0;
 	}
 	/* As in Open MPI, the site's choice for TCP does not limit RDMA. */
-	if (!interface && !strcmp(driver, "udp") && wompi_site_address(listen + len, WOMPI_ADDRESS_BYTES - len)) {
-		wompi.follows_site = true;
+	if (!interface && !strcmp(driver, "udp") && wompi_site_address(listen + len, WOMPI_ADDRESS_BYTES - len))
 		return 0;
-	}
 	if (weft__job_choose_interface(driver, interface, listen + len, WOMPI_ADDRESS_BYTES - len) == 0 ||
 	    (!interface && weft__job_choose_interface(driver, "lo", listen + len, WOMPI_ADDRESS_BYTES - len) == 0))
 		return 0;
@@ -198,12 +195,10 @@ static void describe_node(void)
 	char address[WOMPI_ADDRESS_BYTES / 2 - 1];
 
 	*wompi.addresses = 0;
-	for (unsigned int i = 0; i < ADDRESSES_MAX && weft_node_address(wompi.node, i, address, sizeof address) == 0;
-	     i++) {
+	for (unsigned int i = 0; i < 2 && weft_node_address(wompi.node, i, address, sizeof address) == 0; i++) {
 		size_t len = strlen(wompi.addresses);
 
-		if (len + 1 + strlen(address) < sizeof wompi.addresses)
-			snprintf(wompi.addresses + len, sizeof wompi.addresses - len, "%s%s", i ? "+" : "", address);
+		snprintf(wompi.addresses + len, sizeof wompi.addresses - len, "%s%s", i ? "+" : "", address);
 	}
 	wompi.shares_nic = wmpi_listens_on(wompi.node, "member:");
 	wompi.has_verbs = wmpi_listens_on(wompi.node, "verbs:");
@@ -221,10 +216,8 @@ static void open_node(const char *listen, bool takes_fastest)
 	opts.listen = listen;
 	if (strverscmp(weft_version(), "0.5") >= 0) /* an older library refuses the flag */
 		opts.flags |= WEFT__NODE_LAZY_MEMORY;
-	rc = takes_fastest
-		     ? weft__job_open_fastest(&opts, variable("FI_WEFT_IFACE"), wompi.follows_site ? 1 : ADDRESSES_MAX,
-					      wmpi_is_first_rank(), &wompi.node)
-		     : weft_node_open(&opts, &wompi.node);
+	rc = takes_fastest ? weft__job_open_fastest(&opts, variable("FI_WEFT_IFACE"), wmpi_is_first_rank(), &wompi.node)
+			   : weft_node_open(&opts, &wompi.node);
 	if (rc < 0 || open_channels() < 0)
 		wompi_abort("%s", weft_last_error());
 	describe_node();

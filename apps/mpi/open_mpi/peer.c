@@ -95,8 +95,9 @@ static void locate(struct wompi_peer *peer, const struct wompi_address *address)
 		wompi_abort("cannot reach %s: it is on another host and listens on no network: give all processes the "
 			    "variables that `weft mpi-env` prints",
 			    peer->name);
-	if ((wompi.chooses_network ? weft__job_set_peer : weft_node_set_peer)(wompi.node, peer->name, peer->addresses) <
-	    0)
+	if (weft_node_set_peer(wompi.node, peer->name,
+			       wompi.chooses_network ? weft__job_common_addresses(wompi.node, peer->addresses)
+						     : peer->addresses) < 0)
 		wompi_abort("cannot reach %s: %s", peer->name, weft_last_error());
 	if (wompi.chooses_network && wmpi_is_first_on_host())
 		weft__job_explain_fallback(wompi.node, peer->addresses);

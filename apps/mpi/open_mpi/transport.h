@@ -102,7 +102,6 @@ struct wompi_transport {
 	bool is_polling_directly;
 	bool is_selected; /* the PML has given the BTL its processes */
 	bool is_running_tasks, is_closing, shares_nic, has_verbs, has_ud, uses_shm, uses_single_copy, chooses_network;
-	bool follows_site;       /* btl_tcp_if_include or btl_tcp_if_exclude has chosen the interface */
 	unsigned int lent_count; /* loans of send buffers */
 	struct weft_list tasks;
 	struct weft_list backlog;              /* queues with transmits */

@@ -12,7 +12,5 @@
 #define WEFT__NODE_LAST_ADDRESS_FIRST (UINT64_C(1) << 33)
 /* A worker's tables and first buffers get their pages on first use, and the rings' segment comes with the first link on this host. */
 #define WEFT__NODE_LAZY_MEMORY (UINT64_C(1) << 34)
-/* listen may have a second udp address, the fallback. It serves the peers that the kernel routes over its interface. */
-#define WEFT__NODE_FALLBACK_ADDRESS (UINT64_C(1) << 36)
 
 #endif

@@ -32,7 +32,6 @@ struct weft__port_rx {
 	uint8_t ready_stream;
 	uint8_t host_delay;          /* wait_ns, encoded for ACKs */
 	uint8_t full_count;          /* a poll that returns fewer packets has drained the net */
-	uint8_t idle_polls;          /* see weft__path_skips_poll */
 	bool is_drained;             /* by the last poll */
 	bool packet_refused;         /* a frame found no space, so the packet is not acknowledged */
 	bool ack_eliciting, ack_now; /* of that packet */

@@ -8,13 +8,6 @@
 
 #include <weft_internal/nic.h>
 
-struct weft__route {
-	char interface[IF_NAMESIZE];
-	bool has_gateway;
-};
-
-/* Finds a route as `ip route get TO from FROM` does. from may be NULL. */
-bool weft__route_get(const struct in6_addr *from, const struct in6_addr *to, struct weft__route *out);
 bool weft__nic_is_on_link(const struct weft__nic *nic, const struct in6_addr *ip);
 /* Finds a slower interface with an address in the NIC's subnet. */
 bool weft__nic_slower_in_subnet(const struct weft__nic *nic, char name[IF_NAMESIZE]);
