@@ -78,7 +78,7 @@ struct weft__loan_table {
 	struct weft_list free;    /* those at the end of the table that were never used are not listed */
 	struct weft_list kept;    /* received loans that the application keeps */
 	struct weft_list orphans; /* waiting messages of closed lanes */
-	unsigned int left_count;  /* of those: of links that have ended */
+	unsigned int left_count;  /* of those in the table: of links that have ended */
 	struct weft_loan *table;
 	char *slots; /* one per loan, for a message copied out of the ring */
 	size_t slot_bytes;

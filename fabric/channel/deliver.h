@@ -60,7 +60,7 @@ struct weft_loan *weft__wait_for_taker(struct weft__rx_lane *lane, struct weft_r
 				       const struct weft_rx_frame *frame);
 /* It does not wait any more. */
 void weft__waiting_taken(struct weft_loan *loan);
-/* The link has ended, and its lanes with it: drops what is too much of what it leaves behind. */
+/* The link has ended, and its lanes with it: its waiting messages stay, if need be on the heap. */
 void weft__waiting_left(struct weft__link *link);
 
 /* To the handler at once, if nobody has a say before it. */

@@ -60,6 +60,7 @@ struct weft__endpoint {
 	struct weft_list posted;     /* operations, oldest first */
 	struct weft_list unexpected; /* messages that nothing took yet, oldest first */
 	struct weft_list senders;
+	size_t heap_bytes;            /* of unexpected: what senders that are gone have left on the heap */
 	unsigned int queued_count;    /* of unexpected: requests of the backlog */
 	struct weft__fair_queue fair; /* the same requests, by client */
 	unsigned int fifo_count;      /* messages to serve in order of arrival, since some are in no flow */

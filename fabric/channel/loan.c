@@ -271,6 +271,24 @@ static __attribute__((noinline)) struct weft_loan *alloc_on_heap(struct weft__co
 	return loan;
 }
 
+struct weft_loan *weft__loan_copy_to_heap(const struct weft_loan *loan)
+{
+	struct weft_loan *copy = weft__retainable_alloc(HEAP_HEAD_BYTES, loan->len_bytes);
+
+	if (!copy)
+		return NULL;
+	*copy = *loan;
+	copy->is_on_heap = true;
+	copy->buf = NULL;
+	copy->from = NULL;
+	weft_list_init(&copy->link);
+	weft_list_init(&copy->in_lane);
+	copy_message(copy, &(struct weft_rx){.data = loan->data, .len_bytes = loan->len_bytes},
+		     (char *)copy + HEAP_HEAD_BYTES);
+	weft__channels(loan->context)->loans.heap_bytes += HEAP_HEAD_BYTES + loan->len_bytes;
+	return copy;
+}
+
 int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, struct weft_rx *rx,
 			const struct weft_rx_frame *frame, struct weft_loan **out)
 {

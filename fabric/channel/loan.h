@@ -25,6 +25,7 @@ struct weft_loan {
 	/* while it waits for a taker */
 	bool waits;
 	struct weft__link *waits_of; /* whose share of the waiting ones it is; NULL: that link has ended */
+	struct weft__endpoint *waits_at;
 	/* and from then on */
 	uint32_t sequence;
 	bool has_header, is_request;
@@ -52,6 +53,8 @@ void weft__loan_free(struct weft_loan *loan);
  * it uses; NULL: none, it is a reply. -WEFT_EAGAIN: all loans are in use. */
 int weft__loan_of_frame(struct weft__link *link, struct weft__rx_lane *lane, struct weft_rx *rx,
 			const struct weft_rx_frame *frame, struct weft_loan **out);
+/* Copies a waiting message that has no lane. The copy is in no list. NULL: no memory. */
+struct weft_loan *weft__loan_copy_to_heap(const struct weft_loan *loan);
 /* The worker closes: frees the loans outside the table that the application still keeps. */
 void weft__heap_loans_free(struct weft__context *context);
 /* The lane has gone: kept loans use nobody's window any more. */

@@ -1,18 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Messages that nothing takes yet: each waits as a loan, which was promised to it when its sender got credit for it. What
- * senders that are gone have left behind has a limit too.
+ * Messages that nothing takes yet: each waits as a loan, which was promised to it when its sender got credit for it. Messages
+ * of senders that are gone move to the heap, so that they cannot take all loans.
  */
 #include "channel/backlog.h"
 #include "channel/deliver.h"
 #include "channel/loan.h"
 #include "channel/receive.h"
 #include "link/promise.h"
+#include "link/upcalls.h"
 
 #include <weft/assert.h>
 #include <weft/log.h>
 
 #define LEFT_MAX (WEFT__LOANS / 2)
+#define HEAP_SHARE 16u /* of memory_max_bytes, for each endpoint */
 
 struct weft_loan *weft__wait_for_taker(struct weft__rx_lane *lane, struct weft_rx *rx,
 				       const struct weft_rx_frame *frame)
@@ -31,6 +33,7 @@ struct weft_loan *weft__wait_for_taker(struct weft__rx_lane *lane, struct weft_r
 	}
 	loan->waits = true;
 	loan->waits_of = lane->link;
+	loan->waits_at = lane->endpoint;
 	lane->link->promises.waiting++;
 	weft__promise_recount(lane->link);
 	weft_list_push_back(&lane->endpoint->unexpected, &loan->link);
@@ -41,11 +44,15 @@ void weft__waiting_taken(struct weft_loan *loan)
 {
 	WEFT_DASSERT(loan->waits);
 	WEFT_DASSERT(loan->waits_of ? loan->waits_of->promises.waiting > 0
-				    : loan->queued_at || weft__channels(loan->context)->loans.left_count > 0);
+				    : loan->queued_at || loan->is_on_heap ||
+					      weft__channels(loan->context)->loans.left_count > 0);
 	if (loan->waits_of) {
 		loan->waits_of->promises.waiting--;
 		loan->waits_of->promises.waiting_closed -= !loan->lane;
 		weft__promise_recount(loan->waits_of);
+		weft__promises_may_feed(loan->context);
+	} else if (!loan->queued_at && loan->is_on_heap) {
+		loan->waits_at->heap_bytes -= sizeof *loan + loan->len_bytes;
 		weft__promises_may_feed(loan->context);
 	} else if (!loan->queued_at) {
 		weft__channels(loan->context)->loans.left_count--;
@@ -58,10 +65,27 @@ void weft__waiting_taken(struct weft_loan *loan)
 	}
 }
 
+bool weft__endpoint_is_full(const struct weft__endpoint *endpoint)
+{
+	return endpoint->heap_bytes >= endpoint->context->node->opts.memory_max_bytes / HEAP_SHARE;
+}
+
+/* The copy takes the loan's place in both lists. Without memory, the message keeps its loan. */
+static void move_to_heap(struct weft_loan *loan)
+{
+	struct weft_loan *copy = weft__loan_copy_to_heap(loan);
+
+	if (!copy)
+		return;
+	weft_list_push_back(&loan->link, &copy->link);
+	weft_list_push_back(&loan->in_lane, &copy->in_lane);
+	copy->waits_at->heap_bytes += sizeof *copy + copy->len_bytes;
+	weft__loan_free(loan);
+}
+
 void weft__waiting_left(struct weft__link *link)
 {
 	struct weft__loan_table *loans = &weft__channels(link->context)->loans;
-	unsigned int dropped = 0;
 
 	if (!link->promises.waiting)
 		return;
@@ -74,16 +98,8 @@ void weft__waiting_left(struct weft__link *link)
 		loan->waits_of = NULL;
 		if (loan->queued_at) /* the backlog has a limit of its own */
 			continue;
-		loans->left_count++;
-		if (loans->left_count > LEFT_MAX) { /* what comes before it stays whole */
-			weft__loan_free(loan);
-			dropped++;
-		}
+		if (++loans->left_count > LEFT_MAX)
+			move_to_heap(loan);
 	}
 	weft__promise_recount(link);
-	if (dropped)
-		weft_log(WEFT_LOG_WARN, "link",
-			 "peer %s is gone messages %u action dropped: nothing received them, and %u of "
-			 "such wait already",
-			 link->peer, dropped, LEFT_MAX);
 }

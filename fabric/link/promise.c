@@ -96,7 +96,7 @@ static uint32_t could_have(const struct weft__rx_lane *lane, uint32_t step)
 	uint32_t wanted = smaller(unused(lane), lane->link->promises.starved_count ? MODEST : scaled(lane, step)), more,
 		 floor;
 
-	if (wanted <= lane->promised)
+	if (wanted <= lane->promised || weft__endpoint_is_full(lane->endpoint))
 		return lane->promised;
 	more = share_left(lane->link);
 	floor = least(lane);

@@ -76,6 +76,8 @@ const struct weft_channel_opts *weft__endpoint_opts(const struct weft__endpoint 
 /* Whether it has a handler, a place hook or posted receives. */
 bool weft__endpoint_receives(const struct weft__endpoint *endpoint);
 bool weft__endpoint_has_handler(const struct weft__endpoint *endpoint);
+/* Whether senders that are gone have left so much unread that the others must wait. */
+bool weft__endpoint_is_full(const struct weft__endpoint *endpoint);
 bool weft__endpoint_watches_peers(const struct weft__endpoint *endpoint);
 
 #endif

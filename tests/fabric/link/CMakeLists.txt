@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-foreach(name idle_model_ut link_idle_ut link_ut priority_ut promise_ut staged_ut)
+foreach(name gone_senders_ut idle_model_ut link_idle_ut link_ut priority_ut promise_ut staged_ut)
   weft_unit_test(${name} fabric)
   target_link_libraries(${name} PRIVATE weft_test_pair)
 endforeach()
