@@ -274,11 +274,14 @@ static void a_lane_opened_anew_brings_no_new_share(void)
 
 static void a_peer_that_comes_again_and_again_leaves_room_for_others(void)
 {
+	unsigned int total = 0;
+
 	set_up(NULL);
 	receive(999);
 	for (unsigned int i = 0; i < 6; i++) {
 		uint32_t sent = fill_a_lane(&stranger, 600, 1);
 
+		total += sent;
 		CU_ASSERT_TRUE(i < 2 ? sent == 600 : sent > 100);
 		CU_ASSERT_EQUAL(stranger_node_stats(&stranger).violations, 0);
 		stranger_leave(&stranger);
@@ -286,15 +289,15 @@ static void a_peer_that_comes_again_and_again_leaves_room_for_others(void)
 		stranger_connect(&stranger);
 	}
 	check_innocent(100);
-	/* What it sent first is still there, as much as may stay. */
+	/* All that it sent is still there. */
 	received = 0;
-	for (unsigned int i = 0; i < WINDOW; i++)
+	for (unsigned int i = 0; i < total; i++)
 		receive(1);
-	CU_ASSERT_TRUE(STRANGER_UNTIL(&stranger, received == WINDOW));
+	CU_ASSERT_TRUE(STRANGER_UNTIL(&stranger, received == total));
 	receive(1);
 	for (unsigned int turn = 0; turn < 100; turn++)
 		stranger_turn(&stranger);
-	CU_ASSERT_EQUAL(received, WINDOW);
+	CU_ASSERT_EQUAL(received, total);
 	stranger_close(&stranger);
 }
 
