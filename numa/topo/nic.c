@@ -168,27 +168,39 @@ static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 		nic->prefix_bits += (unsigned int)__builtin_popcount(mask.s6_addr[i]);
 	nic->is_stable = !(flags & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED));
 	/* No socket can bind an address that has not passed duplicate address detection. */
-	nic->is_running &= (flags & (IFA_F_TENTATIVE | IFA_F_OPTIMISTIC)) != IFA_F_TENTATIVE;
+	nic->is_running = entry->ifa_flags & IFF_RUNNING &&
+			  (flags & (IFA_F_TENTATIVE | IFA_F_OPTIMISTIC)) != IFA_F_TENTATIVE;
 	/* A host that routes over several NICs has its own address on the loopback interface. */
 	nic->is_loopback = is_v4 ? nic->ip.s6_addr[first] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&nic->ip);
-	nic->has_default_route = !(entry->ifa_flags & IFF_LOOPBACK) && has_default_route(nic);
 }
 
-/* False: the entry does not match. */
+static void describe_interface(const struct ifaddrs *entry, const char *name, struct weft__nic *nic)
+{
+	*nic = (struct weft__nic){.ip = nic->ip, .numa_node = -1};
+	snprintf(nic->name, sizeof nic->name, "%s", name);
+	nic->has_default_route = !(entry->ifa_flags & IFF_LOOPBACK) && has_default_route(nic);
+	nic->is_hardware = read_hardware(nic);
+	nic->speed_mbps = nic->is_hardware ? read_number(name, "speed") : 0; /* a virtual interface makes one up */
+	nic->mtu_bytes = read_number(name, "mtu");
+	nic->has_rdma = has_rdma(name);
+}
+
+/* False: the entry does not match. nic holds the previous entry, since one interface can have thousands of addresses. */
 static bool describe(const struct weft__nic_query *query, const struct ifaddrs *entry, struct weft__nic *nic)
 {
-	*nic = (struct weft__nic){.numa_node = -1, .is_running = entry->ifa_flags & IFF_RUNNING};
-	if (!(entry->ifa_flags & IFF_UP) || !weft__ip_of_socket_address(entry->ifa_addr, &nic->ip) ||
+	bool was_v4 = IN6_IS_ADDR_V4MAPPED(&nic->ip);
+	char name[IF_NAMESIZE];
+	struct in6_addr ip;
+
+	if (!(entry->ifa_flags & IFF_UP) || !weft__ip_of_socket_address(entry->ifa_addr, &ip) ||
 	    (query->name && strcmp(query->name, entry->ifa_name) != 0) ||
-	    (query->ip && !IN6_ARE_ADDR_EQUAL(query->ip, &nic->ip)) ||
-	    (query->needs_ipv6 && IN6_IS_ADDR_V4MAPPED(&nic->ip)))
+	    (query->ip && !IN6_ARE_ADDR_EQUAL(query->ip, &ip)) || (query->needs_ipv6 && IN6_IS_ADDR_V4MAPPED(&ip)))
 		return false;
-	snprintf(nic->name, sizeof nic->name, "%.*s", (int)strcspn(entry->ifa_name, ":"), entry->ifa_name);
+	snprintf(name, sizeof name, "%.*s", (int)strcspn(entry->ifa_name, ":"), entry->ifa_name);
+	nic->ip = ip;
+	if (strcmp(name, nic->name) != 0 || was_v4 != IN6_IS_ADDR_V4MAPPED(&ip))
+		describe_interface(entry, name, nic);
 	describe_address(entry, nic);
-	nic->is_hardware = read_hardware(nic);
-	nic->speed_mbps = nic->is_hardware ? read_number(nic->name, "speed") : 0; /* a virtual interface makes one up */
-	nic->mtu_bytes = read_number(nic->name, "mtu");
-	nic->has_rdma = has_rdma(nic->name);
 	return !query->filter || query->filter(nic, entry->ifa_name, query->user);
 }
 
@@ -252,7 +264,7 @@ static uint64_t score(const struct weft__nic *nic, enum weft__nic_goal goal, boo
 static bool choose(const struct ifaddrs *all, const struct weft__nic_query *query, const struct weft__nic *first,
 		   struct weft__nic *out)
 {
-	struct weft__nic nic;
+	struct weft__nic nic = {0};
 	uint64_t best = 0;
 
 	for (const struct ifaddrs *entry = all; entry; entry = entry->ifa_next) {

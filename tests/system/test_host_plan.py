@@ -132,6 +132,18 @@ def test_init_ignores_the_link_to_the_bmc(network: Network) -> None:
     assert "usb0" not in host.run("weft", "init", "--dir", "h1").stdout
 
 
+@pytest.mark.full
+def test_an_interface_with_many_addresses_is_examined_once(host: Host) -> None:
+    """kube-proxy puts the address of each service on one interface."""
+    def count_opens() -> int:
+        return host.run("strace", "-e", "trace=openat", "weft", "info").stderr.count("/net/route")
+
+    host.run("sh", "-ec", "ip link add kube-ipvs0 up type veth; ip address add 10.96.0.1/32 dev kube-ipvs0")
+    before = count_opens()
+    host.run("sh", "-ec", "seq -f 'address add 10.96.1.%g/32 dev kube-ipvs0' 100 | ip -batch -")
+    assert 0 < count_opens() == before
+
+
 def test_init_takes_the_address_on_lo_only_if_no_nic_has_one(network: Network) -> None:
     host = network.host()
     host.run("ip", "address", "add", "10.5.0.1/32", "dev", "lo")
