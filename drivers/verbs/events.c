@@ -101,6 +101,13 @@ static bool is_active(const struct verbs_device *device)
 	return ibv_query_port(device->context, device->listener->port_num, &attr) == 0 && attr.state == IBV_PORT_ACTIVE;
 }
 
+uint8_t weft__verbs_active_mtu(const struct verbs_device *device)
+{
+	struct ibv_port_attr attr;
+
+	return ibv_query_port(device->context, device->listener->port_num, &attr) ? 0 : (uint8_t)attr.active_mtu;
+}
+
 bool weft__verbs_is_cut(struct verbs_device *device)
 {
 	if (device->is_cut)

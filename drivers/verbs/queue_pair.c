@@ -9,6 +9,7 @@
 #include "verbs/verbs.h"
 
 #include <string.h>
+#include <sys/param.h>
 #include <weft/errors.h>
 #include <weft/random.h>
 
@@ -63,6 +64,7 @@ int weft__verbs_path_make(struct verbs_path *path)
 	path->copied_max_bytes = opts.cap.max_inline_data;
 	path->mine.no_windows = path->device->opts.trusts_peers;
 	path->mine.reads_regions = true;
+	path->mine.mtu = weft__verbs_active_mtu(path->device);
 	path->mine.queue_pair = path->qp_number;
 	path->mine.packet_number = (uint32_t)drawn & 0xffffff;
 	if (rc == 0 && rdma_init_qp_attr(path->id, &attr, &mask))
@@ -88,6 +90,9 @@ int weft__verbs_path_join(struct verbs_path *path)
 	/* The accepting side would otherwise use the class of the connecting side. */
 	if (path->device->traffic_class >= 0)
 		attr.ah_attr.grh.traffic_class = (uint8_t)path->device->traffic_class;
+	/* Over RoCE, the connection manager knows only the connecting side's MTU. Both sides must use the same value. */
+	if (path->mine.mtu && path->theirs.mtu)
+		attr.path_mtu = MIN(attr.path_mtu, MIN(path->mine.mtu, path->theirs.mtu));
 	attr.dest_qp_num = path->theirs.queue_pair;
 	attr.rq_psn = path->theirs.packet_number;
 	attr.max_dest_rd_atomic = READS_AT_ONCE;

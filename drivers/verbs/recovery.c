@@ -6,6 +6,7 @@
  * The runner destroys and creates all queues, while their workers are detached from them. A worker that is not polled thus
  * holds up the others.
  */
+#include "verbs/events.h"
 #include "verbs/retry.h"
 #include "verbs/verbs.h"
 
@@ -117,6 +118,17 @@ static bool is_removed(const struct verbs_device *device)
 	return device->recovery.is_in_sysfs && weft__verbs_has_left_sysfs(device->context);
 }
 
+/* A connection keeps the MTU that it began with, so its full packets would be dropped. */
+static bool has_path_above_mtu(struct verbs_device *device)
+{
+	uint8_t mtu = weft_list_empty(&device->paths) ? 0 : weft__verbs_active_mtu(device);
+
+	WEFT_LIST_FOR_EACH(at, &device->paths)
+		if (mtu && WEFT_CONTAINER_OF(at, struct verbs_path, in_device)->mine.mtu > mtu)
+			return true;
+	return false;
+}
+
 static int open_all(struct verbs_device *device)
 {
 	char address[WEFT_NET_TEXT_MAX];
@@ -167,6 +179,8 @@ static void on_timer(struct weft_timer *timer, void *user)
 		weft__verbs_on_removal(device);
 	else if (weft__verbs_address_has_moved(device))
 		fail(device, "has lost its address");
+	else if (has_path_above_mtu(device))
+		fail(device, "has a smaller MTU");
 	weft__verbs_set_timer(device->opts.runner, timer,
 			      recovery->state == VERBS_DEVICE_OPEN ? RDMA_CHECK_NS : recovery->retry_ns);
 }

@@ -12,6 +12,8 @@
 #define NO_WINDOWS 1u          /* among the flags of a hello */
 #define RENEWAL 2u
 #define READS_REGIONS 4u
+#define MTU_SHIFT 3
+#define MTU_MASK 7u
 
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "numbers are written as they lie in memory");
 _Static_assert(sizeof(struct verbs_frame) == VERBS_FRAME_BYTES && sizeof(struct verbs_lend) == VERBS_LEND_BYTES,
@@ -77,7 +79,8 @@ void weft__verbs_greeting_write(const struct verbs_greeting *hello_message, unsi
 				    .packet_number = hello_message->packet_number,
 				    .flags = (hello_message->no_windows ? NO_WINDOWS : 0) |
 					     (hello_message->is_renewal ? RENEWAL : 0) |
-					     (hello_message->reads_regions ? READS_REGIONS : 0),
+					     (hello_message->reads_regions ? READS_REGIONS : 0) |
+					     (hello_message->mtu & MTU_MASK) << MTU_SHIFT,
 				    .incarnation = hello_message->incarnation};
 
 	memcpy(out.hello, hello_message->hello.bytes, hello_message->hello.len_bytes);
@@ -104,6 +107,7 @@ int weft__verbs_greeting_read(const unsigned char *from, uint32_t len_bytes, str
 				       .no_windows = in.flags & NO_WINDOWS,
 				       .is_renewal = in.flags & RENEWAL,
 				       .reads_regions = in.flags & READS_REGIONS,
+				       .mtu = in.flags >> MTU_SHIFT & MTU_MASK,
 				       .incarnation = in.incarnation,
 				       .hello.len_bytes = in.hello_bytes};
 	memcpy(out->hello.bytes, in.hello, in.hello_bytes);

@@ -74,6 +74,7 @@ struct verbs_greeting {
 	bool no_windows;        /* its loans have the keys of segments, which are not to be closed */
 	bool is_renewal;        /* it makes no path: see renew.c */
 	bool reads_regions;     /* it knows VERBS_LOAN_NO_WINDOW */
+	uint8_t mtu;            /* its port's enum ibv_mtu; 0: unknown, as from 0.4.0 */
 	uint64_t incarnation;
 	struct weft_hello hello;
 };
