@@ -4,6 +4,8 @@
  */
 #include "network.h"
 
+#include <errno.h>
+#include <ifaddrs.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,12 +24,18 @@ int weft__job_choose_interface(const char *driver, const char *wanted, char *add
 	const struct weft__nic_query query = {.goal = strcmp(driver, "udp") == 0 ? WEFT__NIC_FASTEST : WEFT__NIC_RDMA,
 					      .name = wanted,
 					      .prefers_near = true};
+	struct ifaddrs *all;
 	struct weft__nic nic;
 
 	if (weft__nic_choose(&query, &nic) && (wanted || !nic.is_loopback)) {
 		snprintf(address, size_bytes, "%s:%s:0", driver, nic.host);
 		return 0;
 	}
+	if (getifaddrs(&all) < 0)
+		return weft_set_error(WEFT_ENODEV,
+				      "cannot list the network interfaces: %s: allow AF_NETLINK, or set WEFT_LISTEN",
+				      strerror(errno));
+	freeifaddrs(all);
 	if (wanted)
 		return weft_set_error(WEFT_ENODEV, "WEFT_JOB_NETWORK: no interface \"%.40s\" is up and has an address",
 				      wanted);

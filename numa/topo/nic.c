@@ -155,7 +155,6 @@ bool weft__ip_of_socket_address(const struct sockaddr *from, struct in6_addr *ou
 static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 {
 	bool is_v4 = IN6_IS_ADDR_V4MAPPED(&nic->ip);
-	unsigned long flags = address_flags(&nic->ip);
 	size_t first = is_v4 ? 12 : 0;
 	char text[INET6_ADDRSTRLEN];
 	struct in6_addr mask;
@@ -166,12 +165,19 @@ static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 	nic->prefix_bits = 8 * (unsigned int)first;
 	for (size_t i = first; i < sizeof mask; i++)
 		nic->prefix_bits += (unsigned int)__builtin_popcount(mask.s6_addr[i]);
-	nic->is_stable = !(flags & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED));
-	/* No socket can bind an address that has not passed duplicate address detection. */
-	nic->is_running = entry->ifa_flags & IFF_RUNNING &&
-			  (flags & (IFA_F_TENTATIVE | IFA_F_OPTIMISTIC)) != IFA_F_TENTATIVE;
+	nic->is_stable = true;
+	nic->is_running = entry->ifa_flags & IFF_RUNNING;
 	/* A host that routes over several NICs has its own address on the loopback interface. */
 	nic->is_loopback = is_v4 ? nic->ip.s6_addr[first] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&nic->ip);
+}
+
+static void apply_address_flags(struct weft__nic *nic)
+{
+	unsigned long flags = address_flags(&nic->ip);
+
+	nic->is_stable = !(flags & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED));
+	/* No socket can bind an address that has not passed duplicate address detection. */
+	nic->is_running &= (flags & (IFA_F_TENTATIVE | IFA_F_OPTIMISTIC)) != IFA_F_TENTATIVE;
 }
 
 static void describe_interface(const struct ifaddrs *entry, const char *name, struct weft__nic *nic)
@@ -244,6 +250,7 @@ static bool is_same_network(const struct weft__nic *a, const struct weft__nic *b
 
 static uint64_t score(const struct weft__nic *nic, enum weft__nic_goal goal, bool is_preferred)
 {
+	bool is_v4 = IN6_IS_ADDR_V4MAPPED(&nic->ip);
 	uint64_t points = 2 | !nic->is_loopback;
 
 	points = points << 1 | (goal == WEFT__NIC_REACHABLE && nic->has_default_route);
@@ -256,8 +263,17 @@ static uint64_t score(const struct weft__nic *nic, enum weft__nic_goal goal, boo
 	points = points << 32 | nic->speed_mbps;
 	points = points << 1 | is_preferred;
 	points = points << 1 | nic->is_stable;
-	points = points << 1 | IN6_IS_ADDR_V4MAPPED(&nic->ip);
-	return points << 1 | nic->has_default_route;
+	points = points << 1 | is_v4;
+	points = points << 1 | nic->has_default_route;
+	return points << 1 | !(is_v4 && nic->prefix_bits == HOST_BITS); /* a /32 is often a floating address */
+}
+
+/* Hosts may number their NICs differently, so the lower address decides between equal ones. */
+static bool is_better(const struct weft__nic *nic, uint64_t points, const struct weft__nic *best, uint64_t best_points)
+{
+	return !best_points || points > best_points ||
+	       (points == best_points && nic->is_hardware && strcmp(nic->name, best->name) != 0 &&
+		memcmp(&nic->ip, &best->ip, sizeof nic->ip) < 0);
 }
 
 /* Near NICs are preferred on the network of `first`, unless that is NULL. */
@@ -268,15 +284,18 @@ static bool choose(const struct ifaddrs *all, const struct weft__nic_query *quer
 	uint64_t best = 0;
 
 	for (const struct ifaddrs *entry = all; entry; entry = entry->ifa_next) {
+		bool is_preferred;
 		uint64_t points;
 
 		if (!describe(query, entry, &nic))
 			continue;
-		points = score(&nic, query->goal, first && is_same_network(first, &nic) && is_near(&nic));
-		/* Hosts may number their NICs differently, so the lower address decides between equal ones. */
-		if (!best || points > best ||
-		    (points == best && nic.is_hardware && strcmp(nic.name, out->name) != 0 &&
-		     memcmp(&nic.ip, &out->ip, sizeof nic.ip) < 0)) {
+		is_preferred = first && is_same_network(first, &nic) && is_near(&nic);
+		/* The flags take long to read, and can only lower the score. */
+		if (!is_better(&nic, score(&nic, query->goal, is_preferred), out, best))
+			continue;
+		apply_address_flags(&nic);
+		points = score(&nic, query->goal, is_preferred);
+		if (is_better(&nic, points, out, best)) {
 			best = points;
 			*out = nic;
 		}

@@ -303,6 +303,21 @@ def test_a_job_avoids_an_address_that_is_still_tentative(network: Network, rank:
     assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2
 
 
+def test_a_floating_address_is_not_taken_for_data(network: Network) -> None:
+    (host,) = add_servers(network, 1)
+    host.run("sh", "-ec", """ip address flush eth1; ip address add 10.78.0.200/32 dev eth1
+        ip address add 10.78.0.1/24 dev eth1""")
+    host.run("weft", "init", "--dir", "h1")
+    settings_text = (host.directory / "h1/weftd.yaml").read_text()
+    assert "10.78.0.1" in settings_text and "10.78.0.200" not in settings_text
+
+
+def test_a_job_that_cannot_list_interfaces_names_the_cause(network: Network, rank: Path) -> None:
+    hosts = add_servers(network, 2)
+    for process in start_step(hosts, "strace", "-o", "/dev/null", "-e", "inject=socket:error=EAFNOSUPPORT", rank, "marker"):
+        assert process.wait() != 0 and "allow AF_NETLINK" in process.stdout + process.stderr
+
+
 def test_a_container_finds_rdma_late_in_the_gid_table(rack: Rack, rank: Path) -> None:
     hosts, (device, _) = rack(2)
     hosts[0].run("sh", "-ec", """mount -t tmpfs none /sys/class; cd /sys/class

@@ -144,6 +144,13 @@ def test_an_interface_with_many_addresses_is_examined_once(host: Host) -> None:
     assert 0 < count_opens() == before
 
 
+@pytest.mark.full
+def test_ipv6_flags_are_not_read_for_each_address(host: Host) -> None:
+    host.run("sh", "-ec", """ip link add kube-ipvs0 up type veth
+        seq -f 'address add fd96::%g/128 dev kube-ipvs0 nodad' 100 | ip -batch -""")
+    assert host.run("strace", "-e", "trace=openat", "weft", "info").stderr.count("/net/if_inet6") < 100
+
+
 def test_init_takes_the_address_on_lo_only_if_no_nic_has_one(network: Network) -> None:
     host = network.host()
     host.run("ip", "address", "add", "10.5.0.1/32", "dev", "lo")
