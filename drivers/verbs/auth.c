@@ -12,6 +12,12 @@
 #include <weft/log.h>
 
 #define FIELDS 4u
+/*
+ * The handshake's queue pair has the connecting side's MTU, so messages are kept short enough for a 1500-byte link. A stream
+ * that needs more than SHORT_MESSAGES of those would use up the turns.
+ */
+#define SHORT_BYTES (1024u - VERBS_AUTH_HEADER_BYTES)
+#define SHORT_MESSAGES 6u
 #define PLAINTEXT_LOG_NS UINT64_C(10000000000)
 
 static uint8_t mode_of(const struct verbs_device *device)
@@ -102,7 +108,8 @@ static void send_stream(struct verbs_path *path)
 {
 	const struct weft__session *session = path->auth.session;
 	uint32_t at = path->auth.sent_bytes, left = session->out_bytes - at;
-	uint16_t len_bytes = (uint16_t)(left < VERBS_AUTH_DATA_MAX ? left : VERBS_AUTH_DATA_MAX);
+	uint32_t max_bytes = session->out_bytes <= SHORT_MESSAGES * SHORT_BYTES ? SHORT_BYTES : VERBS_AUTH_DATA_MAX;
+	uint16_t len_bytes = (uint16_t)(left < max_bytes ? left : max_bytes);
 
 	path->auth.sent_bytes += len_bytes;
 	if (!left && path->asks && weft__session_is_done(session))
