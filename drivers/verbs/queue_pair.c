@@ -93,6 +93,7 @@ int weft__verbs_path_join(struct verbs_path *path)
 	/* Over RoCE, the connection manager knows only the connecting side's MTU. Both sides must use the same value. */
 	if (path->mine.mtu && path->theirs.mtu)
 		attr.path_mtu = MIN(attr.path_mtu, MIN(path->mine.mtu, path->theirs.mtu));
+	path->mine.mtu = MIN(path->mine.mtu, (uint8_t)attr.path_mtu); /* the port may shrink to this without harm */
 	attr.dest_qp_num = path->theirs.queue_pair;
 	attr.rq_psn = path->theirs.packet_number;
 	attr.max_dest_rd_atomic = READS_AT_ONCE;
