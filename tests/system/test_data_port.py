@@ -314,7 +314,8 @@ def test_a_floating_address_is_not_taken_for_data(network: Network) -> None:
 
 def test_a_job_that_cannot_list_interfaces_names_the_cause(network: Network, rank: Path) -> None:
     hosts = add_servers(network, 2)
-    for process in start_step(hosts, "strace", "-o", "/dev/null", "-e", "inject=socket:error=EAFNOSUPPORT", rank, "marker"):
+    without_sockets = "strace", "-o", "/dev/null", "-e", "inject=socket:error=EAFNOSUPPORT"
+    for process in start_step(hosts, *without_sockets, rank, "marker"):
         assert process.wait() != 0 and "allow AF_NETLINK" in process.stdout + process.stderr
 
 
