@@ -16,6 +16,7 @@
 
 #define INTERFACES "/sys/class/net/"
 #define DEVICES "{,lower_*/,lower_*/lower_*/}device" /* of an interface, and of those below it */
+#define GID_INTERFACES "/sys/class/infiniband/*/ports/*/gid_attrs/ndevs/"
 #define PATH_BYTES 256
 #define HOST_BITS 128u
 
@@ -84,16 +85,21 @@ static bool read_hardware(struct weft__nic *nic)
 	return found;
 }
 
-/* Soft-RoCE is not listed below its NIC's device, but it names the interface of each GID. */
+/*
+ * Soft-RoCE is not listed below its NIC's device, and a container's macvlan has no device, but each GID names its interface. The
+ * tables are long, and only an interface on top of another can have a late entry.
+ */
 static bool has_rdma(const char *name)
 {
+	const char *gids = read_number(name, "iflink") == read_number(name, "ifindex") ? GID_INTERFACES "?"
+										       : GID_INTERFACES "*";
 	char text[PATH_BYTES];
 	glob_t names = {0};
 	bool found;
 
 	snprintf(text, sizeof text, INTERFACES "%s/" DEVICES "/infiniband", name);
 	found = glob(text, GLOB_BRACE, NULL, &names) == 0;
-	if (!found && glob("/sys/class/infiniband/*/ports/*/gid_attrs/ndevs/?", GLOB_NOSORT, NULL, &names) == 0)
+	if (!found && glob(gids, GLOB_NOSORT, NULL, &names) == 0)
 		for (size_t i = 0; i < names.gl_pathc && !found; i++)
 			found = read_line(names.gl_pathv[i], "", text, sizeof text) && strcmp(text, name) == 0;
 	globfree(&names);
@@ -117,20 +123,21 @@ static bool has_default_route(const struct weft__nic *nic)
 	return found;
 }
 
-static bool is_stable(const struct in6_addr *ip)
+/* The IFA_F_ flags of an IPv6 address; 0 for IPv4. */
+static unsigned long address_flags(const struct in6_addr *ip)
 {
 	FILE *file = IN6_IS_ADDR_V4MAPPED(ip) ? NULL : fopen("/proc/thread-self/net/if_inet6", "re");
 	char line[128], hex[2 * sizeof *ip + 1], flags[9] = "0";
 
 	if (!file)
-		return true;
+		return 0;
 	for (size_t i = 0; i < sizeof *ip; i++)
 		snprintf(hex + 2 * i, 3, "%02x", ip->s6_addr[i]);
 	while (fgets(line, sizeof line, file))
 		if (strncmp(line, hex, strlen(hex)) == 0 && sscanf(line, "%*s %*s %*s %*s %8s", flags) == 1)
 			break;
 	fclose(file);
-	return !(strtoul(flags, NULL, 16) & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED));
+	return strtoul(flags, NULL, 16);
 }
 
 bool weft__ip_of_socket_address(const struct sockaddr *from, struct in6_addr *out)
@@ -158,27 +165,48 @@ static void describe_address(const struct ifaddrs *entry, struct weft__nic *nic)
 	nic->prefix_bits = 8 * (unsigned int)first;
 	for (size_t i = first; i < sizeof mask; i++)
 		nic->prefix_bits += (unsigned int)__builtin_popcount(mask.s6_addr[i]);
-	nic->is_stable = is_stable(&nic->ip);
+	nic->is_stable = true;
+	nic->is_running = entry->ifa_flags & IFF_RUNNING;
 	/* A host that routes over several NICs has its own address on the loopback interface. */
 	nic->is_loopback = is_v4 ? nic->ip.s6_addr[first] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&nic->ip);
-	nic->has_default_route = !(entry->ifa_flags & IFF_LOOPBACK) && has_default_route(nic);
 }
 
-/* False: the entry does not match. */
+static void apply_address_flags(struct weft__nic *nic)
+{
+	unsigned long flags = address_flags(&nic->ip);
+
+	nic->is_stable = !(flags & (IFA_F_TEMPORARY | IFA_F_DEPRECATED | IFA_F_DADFAILED));
+	/* No socket can bind an address that has not passed duplicate address detection. */
+	nic->is_running &= (flags & (IFA_F_TENTATIVE | IFA_F_OPTIMISTIC)) != IFA_F_TENTATIVE;
+}
+
+static void describe_interface(const struct ifaddrs *entry, const char *name, struct weft__nic *nic)
+{
+	*nic = (struct weft__nic){.ip = nic->ip, .numa_node = -1};
+	snprintf(nic->name, sizeof nic->name, "%s", name);
+	nic->has_default_route = !(entry->ifa_flags & IFF_LOOPBACK) && has_default_route(nic);
+	nic->is_hardware = read_hardware(nic);
+	nic->speed_mbps = nic->is_hardware ? read_number(name, "speed") : 0; /* a virtual interface makes one up */
+	nic->mtu_bytes = read_number(name, "mtu");
+	nic->has_rdma = has_rdma(name);
+}
+
+/* False: the entry does not match. nic holds the previous entry, since one interface can have thousands of addresses. */
 static bool describe(const struct weft__nic_query *query, const struct ifaddrs *entry, struct weft__nic *nic)
 {
-	*nic = (struct weft__nic){.numa_node = -1, .is_running = entry->ifa_flags & IFF_RUNNING};
-	if (!(entry->ifa_flags & IFF_UP) || !weft__ip_of_socket_address(entry->ifa_addr, &nic->ip) ||
+	bool was_v4 = IN6_IS_ADDR_V4MAPPED(&nic->ip);
+	char name[IF_NAMESIZE];
+	struct in6_addr ip;
+
+	if (!(entry->ifa_flags & IFF_UP) || !weft__ip_of_socket_address(entry->ifa_addr, &ip) ||
 	    (query->name && strcmp(query->name, entry->ifa_name) != 0) ||
-	    (query->ip && !IN6_ARE_ADDR_EQUAL(query->ip, &nic->ip)) ||
-	    (query->needs_ipv6 && IN6_IS_ADDR_V4MAPPED(&nic->ip)))
+	    (query->ip && !IN6_ARE_ADDR_EQUAL(query->ip, &ip)) || (query->needs_ipv6 && IN6_IS_ADDR_V4MAPPED(&ip)))
 		return false;
-	snprintf(nic->name, sizeof nic->name, "%.*s", (int)strcspn(entry->ifa_name, ":"), entry->ifa_name);
+	snprintf(name, sizeof name, "%.*s", (int)strcspn(entry->ifa_name, ":"), entry->ifa_name);
+	nic->ip = ip;
+	if (strcmp(name, nic->name) != 0 || was_v4 != IN6_IS_ADDR_V4MAPPED(&ip))
+		describe_interface(entry, name, nic);
 	describe_address(entry, nic);
-	nic->is_hardware = read_hardware(nic);
-	nic->speed_mbps = nic->is_hardware ? read_number(nic->name, "speed") : 0; /* a virtual interface makes one up */
-	nic->mtu_bytes = read_number(nic->name, "mtu");
-	nic->has_rdma = has_rdma(nic->name);
 	return !query->filter || query->filter(nic, entry->ifa_name, query->user);
 }
 
@@ -222,6 +250,7 @@ static bool is_same_network(const struct weft__nic *a, const struct weft__nic *b
 
 static uint64_t score(const struct weft__nic *nic, enum weft__nic_goal goal, bool is_preferred)
 {
+	bool is_v4 = IN6_IS_ADDR_V4MAPPED(&nic->ip);
 	uint64_t points = 2 | !nic->is_loopback;
 
 	points = points << 1 | (goal == WEFT__NIC_REACHABLE && nic->has_default_route);
@@ -234,27 +263,39 @@ static uint64_t score(const struct weft__nic *nic, enum weft__nic_goal goal, boo
 	points = points << 32 | nic->speed_mbps;
 	points = points << 1 | is_preferred;
 	points = points << 1 | nic->is_stable;
-	points = points << 1 | IN6_IS_ADDR_V4MAPPED(&nic->ip);
-	return points << 1 | nic->has_default_route;
+	points = points << 1 | is_v4;
+	points = points << 1 | nic->has_default_route;
+	return points << 1 | !(is_v4 && nic->prefix_bits == HOST_BITS); /* a /32 is often a floating address */
+}
+
+/* Hosts may number their NICs differently, so the lower address decides between equal ones. */
+static bool is_better(const struct weft__nic *nic, uint64_t points, const struct weft__nic *best, uint64_t best_points)
+{
+	return !best_points || points > best_points ||
+	       (points == best_points && nic->is_hardware && strcmp(nic->name, best->name) != 0 &&
+		memcmp(&nic->ip, &best->ip, sizeof nic->ip) < 0);
 }
 
 /* Near NICs are preferred on the network of `first`, unless that is NULL. */
 static bool choose(const struct ifaddrs *all, const struct weft__nic_query *query, const struct weft__nic *first,
 		   struct weft__nic *out)
 {
-	struct weft__nic nic;
+	struct weft__nic nic = {0};
 	uint64_t best = 0;
 
 	for (const struct ifaddrs *entry = all; entry; entry = entry->ifa_next) {
+		bool is_preferred;
 		uint64_t points;
 
 		if (!describe(query, entry, &nic))
 			continue;
-		points = score(&nic, query->goal, first && is_same_network(first, &nic) && is_near(&nic));
-		/* Hosts may number their NICs differently, so the lower address decides between equal ones. */
-		if (!best || points > best ||
-		    (points == best && nic.is_hardware && strcmp(nic.name, out->name) != 0 &&
-		     memcmp(&nic.ip, &out->ip, sizeof nic.ip) < 0)) {
+		is_preferred = first && is_same_network(first, &nic) && is_near(&nic);
+		/* The flags take long to read, and can only lower the score. */
+		if (!is_better(&nic, score(&nic, query->goal, is_preferred), out, best))
+			continue;
+		apply_address_flags(&nic);
+		points = score(&nic, query->goal, is_preferred);
+		if (is_better(&nic, points, out, best)) {
 			best = points;
 			*out = nic;
 		}

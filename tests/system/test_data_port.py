@@ -261,12 +261,25 @@ def test_a_job_avoids_rdma_if_weftd_does(rack: Rack, rank: Path) -> None:
     assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2 and not device["opens"]
 
 
-def test_data_leaves_by_the_fast_one_of_two_ports_in_a_subnet(network: Network, rank: Path) -> None:
+def add_servers_in_one_subnet(network: Network, rp_filter: int) -> list[Host]:
     hosts = add_servers(network, 2)
     for number, host in enumerate(hosts, 1):
         network.switch.run("ip", "link", "set", f"f{number}", "master", "br0")
         host.run("sh", "-ec", f"""ip address flush eth1; ip address add 10.77.0.10{number}/24 dev eth1
-            echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter /proc/sys/net/ipv4/conf/*/arp_ignore""")
+            cd /proc/sys/net/ipv4/conf; echo {rp_filter} | tee */rp_filter; echo 0 | tee */arp_ignore""")
+    return hosts
+
+
+def test_weftd_cuts_off_no_program_under_strict_reverse_path_filtering(network: Network, rank: Path) -> None:
+    hosts = add_servers_in_one_subnet(network, rp_filter=1)
+    form_cluster(hosts)
+    await_status(hosts[0], "from 10.77.0.102 uses a slower network than the data NIC: the kernel routes it over eth0")
+    assert not any(host.run("ip", "-4", "neighbour", "show", "dev", "eth1").stdout for host in hosts)
+    assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2
+
+
+def test_data_leaves_by_the_fast_one_of_two_ports_in_a_subnet(network: Network, rank: Path) -> None:
+    hosts = add_servers_in_one_subnet(network, rp_filter=0)
     form_cluster(hosts)
     eventually(lambda: fetch(*hosts) or json.loads(
         hosts[0].run("ip", "-s", "-json", "link", "show", "eth1").stdout)[0]["stats64"]["tx"]["bytes"] > 8 * MIB)
@@ -280,3 +293,35 @@ def test_status_names_a_route_that_avoids_the_data_nic(network: Network) -> None
     hosts[1].run("ip", "route", "add", "10.78.0.1", "via", "10.77.0.1")
     form_cluster(hosts)
     await_status(hosts[0], "from 10.78.0.2 uses a slower network than the data NIC: the kernel routes it over eth0")
+
+
+def test_a_job_avoids_an_address_that_is_still_tentative(network: Network, rank: Path) -> None:
+    hosts = add_servers(network, 2)
+    for number, host in enumerate(hosts, 1):
+        host.run("sh", "-ec", f"""ip address flush eth1; echo 1000 >/proc/sys/net/ipv6/conf/eth1/dad_transmits
+            ip address add fd78::{number}/64 dev eth1""")
+    assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2
+
+
+def test_a_floating_address_is_not_taken_for_data(network: Network) -> None:
+    (host,) = add_servers(network, 1)
+    host.run("sh", "-ec", """ip address flush eth1; ip address add 10.78.0.200/32 dev eth1
+        ip address add 10.78.0.1/24 dev eth1""")
+    host.run("weft", "init", "--dir", "h1")
+    settings_text = (host.directory / "h1/weftd.yaml").read_text()
+    assert "10.78.0.1" in settings_text and "10.78.0.200" not in settings_text
+
+
+def test_a_job_that_cannot_list_interfaces_names_the_cause(network: Network, rank: Path) -> None:
+    hosts = add_servers(network, 2)
+    without_sockets = "strace", "-o", "/dev/null", "-e", "inject=socket:error=EAFNOSUPPORT"
+    for process in start_step(hosts, *without_sockets, rank, "marker"):
+        assert process.wait() != 0 and "allow AF_NETLINK" in process.stdout + process.stderr
+
+
+def test_a_container_finds_rdma_late_in_the_gid_table(rack: Rack, rank: Path) -> None:
+    hosts, (device, _) = rack(2)
+    hosts[0].run("sh", "-ec", """mount -t tmpfs none /sys/class; cd /sys/class
+        gids=infiniband/model0/ports/1/gid_attrs/ndevs; mkdir -p net/eth1 $gids
+        echo 3 >net/eth1/ifindex; echo 9 >net/eth1/iflink; echo eth1 >$gids/15""")
+    assert outputs(start_step(hosts, rank, "marker")) == ["ok\n"] * 2 and device["opens"]
