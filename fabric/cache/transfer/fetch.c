@@ -57,8 +57,7 @@ int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_
 	if (fetch)
 		return 0;
 	if (cluster->fetch_count == TRANSFER_FETCHES_MAX)
-		return weft_set_error(WEFT_EBUSY, "this host is fetching %d blobs already: try again later",
-				      TRANSFER_FETCHES_MAX);
+		return -WEFT_EAGAIN;
 	fetch = *out = calloc(1, sizeof *fetch);
 	if (!fetch)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a fetch");
@@ -322,8 +321,11 @@ void weft__fetch_step(struct weft_cache_cluster *cluster)
 			weft__fetch_end(fetch, -WEFT_ECANCELED);
 		if (fetch->has_ended) {
 			weft__scheduler_withdraw(&fetch->scheduler, NULL);
-			if (!fetch->users)
-				drop(fetch);
+			if (fetch->users)
+				continue;
+			if (cluster->fetch_count == TRANSFER_FETCHES_MAX) /* retrievals may be waiting for its place */
+				weft__transfer_wake(cluster);
+			drop(fetch);
 			continue;
 		}
 		weft__scheduler_run(&fetch->scheduler, now_ns, request_piece, fetch);

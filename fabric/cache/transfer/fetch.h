@@ -39,7 +39,7 @@ struct cache_fetch {
 /* That user's fetch that has not ended, or NULL. */
 struct cache_fetch *weft__fetch_find(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id,
 				     uint32_t uid);
-/* Gives any user's fetch that has sources, or else finds or starts that user's. -WEFT_EBUSY, -WEFT_ENOMEM. */
+/* Gives any user's fetch that has sources, or else finds or starts that user's. -WEFT_EAGAIN until another ends; -WEFT_ENOMEM. */
 int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
 		     struct cache_fetch **out);
 /* Tells all who wait. An error comes with weft_last_error. */

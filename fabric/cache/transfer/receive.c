@@ -342,6 +342,8 @@ void weft__receive_on_reply(struct weft_cache_cluster *cluster, const struct wef
 	if (reply->flags & TRANSFER_SHARING && arrival->fetch->is_sharing && !arrival->fetch->is_redirected) {
 		arrival->fetch->is_redirected = true;
 		weft__scheduler_redirect(&arrival->fetch->scheduler, reply->members, reply->member_count);
+	} else if (reply->status == -WEFT_EBUSY && !(reply->flags & TRANSFER_SHARING)) {
+		weft__scheduler_defer(&arrival->fetch->scheduler, slot_of(arrival), weft_worker_now(cluster->worker));
 	} else if (reply->status != -WEFT_EAGAIN) {
 		fail_source(arrival, reply->status);
 	}

@@ -51,8 +51,9 @@ static int start_fetch(struct cache_retrieval *retrieval, struct fetch_waiter *w
 	struct cache_fetch *fetch;
 	int rc = weft__fetch_open(retrieval->cluster, &waiter->id, retrieval->uid, &fetch);
 
+	waiter->is_queued = rc == -WEFT_EAGAIN;
 	if (rc < 0)
-		return rc == -WEFT_EBUSY && retrieval->parts ? -WEFT_EAGAIN : rc;
+		return rc;
 	fetch->is_part = (retrieval->parts || retrieval->is_part) &&
 			 (fetch->is_part || weft_list_empty(&fetch->waiters));
 	fetch->directory_bytes = MAX(fetch->directory_bytes, retrieval->total_bytes);
@@ -76,7 +77,7 @@ static int advance_waiter(struct cache_retrieval *retrieval, struct fetch_waiter
 
 	if (!waiter->result)
 		return 0;
-	if (waiter->fetch)
+	if (waiter->fetch || (waiter->is_queued && retrieval->cluster->fetch_count == TRANSFER_FETCHES_MAX))
 		return -WEFT_EAGAIN;
 	rc = weft__holder_acquire(retrieval->cluster->holder, &waiter->id, retrieval->uid, waiter->result);
 	if (rc == -WEFT_ENOENT && weft__holder_is_loading(retrieval->cluster->holder, &waiter->id, retrieval->uid))

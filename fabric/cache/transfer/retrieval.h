@@ -18,6 +18,7 @@ struct fetch_waiter {
 	struct weft_blob_id id;
 	struct cache_ref **result; /* NULL: the waiter is free */
 	bool has_fetched;
+	bool is_queued; /* the host had too many fetches to start this one */
 };
 
 struct cache_retrieval {

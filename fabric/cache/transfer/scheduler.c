@@ -59,12 +59,16 @@ void weft__scheduler_add_trees(struct weft__scheduler *scheduler, uint64_t origi
 		weft__scheduler_add(scheduler, ancestors[i], i < even_count ? 1 : 2, 1 + i);
 }
 
+static void withdraw_slot(struct weft__scheduler *scheduler, struct weft__slot *slot)
+{
+	slot->state = !scheduler->withdraw || scheduler->withdraw(scheduler, slot) ? SLOT_UNASSIGNED : SLOT_RECEIVING;
+}
+
 void weft__scheduler_withdraw(struct weft__scheduler *scheduler, const struct weft__source *source)
 {
 	for (struct weft__slot *slot = scheduler->slots; slot < scheduler->slots + SCHEDULER_WINDOW; slot++)
 		if (slot->state == SLOT_REQUESTED && (!source || slot->source == source))
-			slot->state = !scheduler->withdraw || scheduler->withdraw(scheduler, slot) ? SLOT_UNASSIGNED
-												   : SLOT_RECEIVING;
+			withdraw_slot(scheduler, slot);
 }
 
 void weft__scheduler_redirect(struct weft__scheduler *scheduler, const uint64_t *ancestors, unsigned int count)
@@ -192,7 +196,7 @@ void weft__scheduler_run(struct weft__scheduler *scheduler, uint64_t now_ns, wef
 				source->heard_ns = 0;
 			else if (!source->heard_ns && !source->has_failed)
 				source->heard_ns = now_ns;
-			if (*count == round && *count < source->window)
+			if (*count == round && *count < source->window && now_ns >= source->busy_until_ns)
 				*count += request_one(scheduler, source, stripes, request, user);
 		}
 	}
@@ -209,6 +213,13 @@ struct weft__slot *weft__scheduler_heard(struct weft__scheduler *scheduler, uint
 		}
 	}
 	return NULL;
+}
+
+void weft__scheduler_defer(struct weft__scheduler *scheduler, struct weft__slot *slot, uint64_t now_ns)
+{
+	WEFT_ASSERT(slot->state == SLOT_REQUESTED);
+	slot->source->busy_until_ns = now_ns + SCHEDULER_BUSY_NS;
+	withdraw_slot(scheduler, slot);
 }
 
 void weft__scheduler_receiving(struct weft__slot *slot)

@@ -20,10 +20,11 @@
 #define SCHEDULER_ANCESTORS_MAX 3 /* that a redirect names */
 #define SCHEDULER_LAST_RANK (UINT32_MAX - 1)
 #define SCHEDULER_STALL_NS UINT64_C(8000000000)
+#define SCHEDULER_BUSY_NS UINT64_C(100000000) /* without requests to a source whose queue is full */
 
 struct weft__source {
 	uint64_t member;
-	uint64_t heard_ns;
+	uint64_t heard_ns, busy_until_ns;
 	unsigned int stripes; /* a bit for each */
 	unsigned int rank;
 	unsigned int window; /* pieces that it may owe; the caller may raise it */
@@ -81,6 +82,8 @@ void weft__scheduler_run(struct weft__scheduler *scheduler, uint64_t now_ns, wef
 
 /* A source has replied to a request, if only to say that it is waiting. NULL if the request is no longer outstanding. */
 struct weft__slot *weft__scheduler_heard(struct weft__scheduler *scheduler, uint32_t sequence, uint64_t now_ns);
+/* The source has no room for the slot's request now. Its other requests stay, and that is no failure. */
+void weft__scheduler_defer(struct weft__scheduler *scheduler, struct weft__slot *slot, uint64_t now_ns);
 /* The steps of a piece whose slot _heard has returned. */
 void weft__scheduler_receiving(struct weft__slot *slot);
 void weft__scheduler_received(struct weft__scheduler *scheduler, struct weft__slot *slot, bool is_whole,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A broadcast whose receiver gives its sources up, as it does when they are overloaded. The test stands in for the client. */
+/* Broadcasts and gets whose sources are overloaded. The test stands in for the client. */
 #include "cache_world.h"
 #include "transfer/fetch.h"
 
@@ -57,10 +57,27 @@ static void a_receiver_that_reaches_no_source_is_asked_three_more_times(void)
 	CU_ASSERT_EQUAL(broadcast(4), -WEFT_EUNREACHABLE);
 }
 
+static void a_source_with_a_full_queue_is_awaited(void)
+{
+	const unsigned int other_requests = 4096;
+
+	open_caches();
+	request = (struct cache_remote_request){.id = put(0, 1, false)};
+	result = -WEFT_EAGAIN;
+	caches.of[0].cluster->queued_count += other_requests;
+	weft__cache_get_start(caches.of[1].cluster, &request);
+	pass(20 * SECOND);
+	CU_ASSERT_EQUAL(result, -WEFT_EAGAIN);
+	caches.of[0].cluster->queued_count -= other_requests;
+	UNTIL(SECOND, result == 0);
+	close_caches();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_receiver_that_reaches_no_source_is_asked_three_more_times),
+		SUITE_CASE(a_source_with_a_full_queue_is_awaited),
 	};
 
 	return suite_main("cache_broadcast", cases, SUITE_COUNT(cases), argc, argv);
