@@ -140,6 +140,23 @@ def test_a_put_repairs_a_damaged_part_and_the_others_stay_readable(host: Host, s
     assert holder.stop() == 0
 
 
+def test_a_file_that_is_deleted_under_the_holder_is_saved_again(host: Host, scratch: Path) -> None:
+    holder, large, small = serve(host), random_file(scratch, 5 * MIB), random_file(scratch, 3 * MIB)
+    only_on_disk, in_memory = (put(host, path, "--pin", "--wait") for path in (large, small))
+    files = [scratch / f"disk/{blob}.blob" for blob in (only_on_disk, in_memory)]
+    files[0].unlink()
+    put(host, large, "--pin", "--wait")
+    host.run("cmp", files[0], large)
+    files[1].unlink()
+    cache(host, "pin", "--wait", in_memory)
+    host.run("cmp", files[1], small)
+    files[1].unlink()
+    put(host, random_file(scratch, 4 * MIB))  # which would evict the only copy
+    assert_gets(host, in_memory, small)
+    files[0].unlink()
+    assert cache(host, "pin", "--wait", only_on_disk, check=False).returncode and holder.stop() == 0
+
+
 def test_a_command_cannot_overwrite_a_saved_file(host: Host, scratch: Path) -> None:
     holder, tree = serve(host), make_tree(scratch, 1, 5 * MIB)
     file, directory = (put(host, path, "--pin", "--wait") for path in (tree / "0", tree))

@@ -227,6 +227,8 @@ void weft__disk_loads_stop(struct cache_disk *disk);
 void weft__blob_set_integrity(struct cache_blob *blob, enum cache_integrity integrity);
 /* Its file has failed with status and the last error. The blob may be removed. */
 void weft__blob_report_damage(struct cache_blob *blob, int status);
+/* Whether a saved blob's file has been deleted or truncated. Then it reports the damage, which may remove a blob that is not in memory. */
+bool weft__blob_check_lost_file(struct cache_blob *blob);
 /* Gives a damaged blob its content again. */
 void weft__blob_repair(struct cache_blob *blob, struct cache_file *file, uint64_t offset, uint64_t size_bytes);
 
