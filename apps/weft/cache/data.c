@@ -15,6 +15,7 @@
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include <weft_internal/cache_retention.h>
 
 #define WRITE_BYTES ((size_t)4 << 20)
 #define LINKS_NAMED 5
@@ -185,11 +186,13 @@ static int run_put(struct invocation *in)
 		usage_error("--copies needs at least 1; `weft cache pin --copies 0` ends a pin");
 	if (in->keep_holes && (in->expand || !in->argument_count || strcmp(in->arguments[0], "-") == 0))
 		usage_error("--keep-holes needs the path of a file, and excludes --expand");
+	weft__cache_retain_puts(in->cache, in->has_copies || in->name);
 	rc = (in->name ? check_name(in) : 0) ?: (in->wait ? check_pinned(in, &awaits_copies) : 0) ?: cache_store(in, &id);
 	if (rc < 0)
 		return cluster_status(rc);
 	weft_blob_id_format(&id, text);
 	rc = publish(in, in->name ?: text, &id, &value);
+	weft__cache_retain_puts(in->cache, false);
 	if (rc == -WEFT_ENOSPC)
 		return cluster_status(rc);
 	if (rc == 0)

@@ -11,6 +11,8 @@
 
 #define WAIT_MAX_MS 3600000
 #define POLL_NS 200000
+/* A holder before 0.5.0 takes 1,024 requests, one of which may be a seal. Later ones take two for each slot, so that writers can grow. */
+#define SLOTS_MAX 1023
 
 struct cache_call *weft__client_find_call(struct weft_cache *cache, uint64_t tag)
 {
@@ -43,7 +45,7 @@ void weft__client_deliver(struct cache_call *call, const struct cache_header *he
 }
 
 /* Returns false if the deadline has passed. */
-static bool sleep_on(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
+static bool sleep_on(struct weft_cache *cache, pthread_cond_t *condition, uint64_t deadline_ns)
 {
 	int timeout_ms = weft__client_wait_ms(deadline_ns, WAIT_MAX_MS);
 	struct timespec until;
@@ -55,8 +57,34 @@ static bool sleep_on(struct weft_cache *cache, struct cache_call *call, uint64_t
 	ns = until.tv_nsec + timeout_ms % 1000 * 1000000L;
 	until.tv_sec += timeout_ms / 1000 + ns / 1000000000;
 	until.tv_nsec = ns % 1000000000;
-	pthread_cond_clockwait(&call->wake, &cache->lock, CLOCK_MONOTONIC, &until);
+	pthread_cond_clockwait(condition, &cache->lock, CLOCK_MONOTONIC, &until);
 	return true;
+}
+
+/* Waiting for lasting slots could deadlock, so the holder then decides. */
+static bool has_free_slot(const struct weft_cache *cache)
+{
+	return cache->slot_count < SLOTS_MAX || cache->slot_count == cache->lasting_slot_count;
+}
+
+int weft__client_take_slot(struct weft_cache *cache, bool is_lasting, uint64_t deadline_ns)
+{
+	while (!has_free_slot(cache))
+		if (!sleep_on(cache, &cache->slot_freed, deadline_ns))
+			return weft_set_error(WEFT_ETIMEDOUT, "timed out behind %u other calls to the cache",
+					      cache->slot_count);
+	cache->slot_count++;
+	cache->lasting_slot_count += is_lasting;
+	if (has_free_slot(cache))
+		pthread_cond_signal(&cache->slot_freed);
+	return 0;
+}
+
+void weft__client_free_slot(struct weft_cache *cache, bool is_lasting)
+{
+	cache->slot_count--;
+	cache->lasting_slot_count -= is_lasting;
+	pthread_cond_signal(&cache->slot_freed);
 }
 
 static int holder_lost(void)
@@ -73,7 +101,7 @@ static int send_request(struct weft_cache *cache, struct cache_call *call, uint6
 		if (cache->fd >= 0 && weft_list_empty(&cache->unoffered) && weft_list_empty(&cache->backlog) &&
 		    weft__client_send(cache, &call->request, call->payload, call->len_bytes, -1))
 			break;
-		if (!sleep_on(cache, call, deadline_ns))
+		if (!sleep_on(cache, &call->wake, deadline_ns))
 			return weft_set_error(WEFT_ETIMEDOUT,
 					      cache->fd < 0 ? "the cache's holder has exited and not come back in time"
 							    : "the cache's holder accepts no requests");
@@ -120,7 +148,7 @@ static int await_reply(struct weft_cache *cache, struct cache_call *call, uint64
 			pthread_mutex_unlock(&cache->lock);
 			call->on_progress(done_bytes, total_bytes, call->user);
 			pthread_mutex_lock(&cache->lock);
-		} else if (!sleep_on(cache, call, deadline_ns)) {
+		} else if (!sleep_on(cache, &call->wake, deadline_ns)) {
 			weft__client_notify(cache, CACHE_RELEASE, call->request.tag, 0);
 			if (call->text_bytes)
 				return weft_set_error(WEFT_ETIMEDOUT, "timed out %s", call->text);
@@ -132,9 +160,12 @@ static int await_reply(struct weft_cache *cache, struct cache_call *call, uint64
 
 int weft__client_call_locked(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns)
 {
-	int rc;
+	bool is_watch = call->request.type == CACHE_NAME_WATCH;
+	int rc = call->has_slot ? 0 : weft__client_take_slot(cache, is_watch, deadline_ns);
 
 	call->fd = -1;
+	if (rc < 0)
+		return rc;
 	call->request.tag = ++cache->last_tag;
 	pthread_cond_init(&call->wake, NULL);
 	weft_list_push_back(&cache->calls, &call->link);
@@ -148,6 +179,8 @@ int weft__client_call_locked(struct weft_cache *cache, struct cache_call *call, 
 	}
 	weft_list_remove(&call->link);
 	pthread_cond_destroy(&call->wake);
+	if (!call->has_slot)
+		weft__client_free_slot(cache, is_watch);
 	return rc;
 }
 

@@ -22,6 +22,7 @@ struct cache_call {
 	const void *payload;
 	size_t len_bytes;
 	bool repeatable;     /* sent again to a restarted holder */
+	bool has_slot;       /* its writer's */
 	uint64_t generation; /* if not 0, the connection that it must use; afterwards the one that it used */
 	weft_cache_progress_fn *on_progress;
 	void *user;
@@ -49,10 +50,14 @@ struct weft_cache {
 	uint64_t last_tag;
 	bool closing, blocked; /* blocked: the thread waits for room in the socket */
 	struct weft_list calls;
+	unsigned int slot_count, lasting_slot_count; /* see weft__client_take_slot */
+	pthread_cond_t slot_freed;
 	struct weft_list backlog; /* notifications that did not fit into the socket */
 	/* Entries: with a hold; to be offered; being offered; serving no more gets; unused. */
 	struct weft_list held, unoffered, offered, retired, spare;
 	unsigned int offer_count;
+	struct weft_list retained; /* see retention.c */
+	bool retains_puts;
 	struct weft_list slabs;
 	size_t mapping_count, mapping_limit, next_trim;
 };
@@ -76,7 +81,12 @@ bool weft__client_send(struct weft_cache *cache, const struct cache_header *head
 /* Sends the request and waits for its reply. The first takes the lock, the second has it. */
 int weft__client_call(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns);
 int weft__client_call_locked(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns);
-/* With the lock, like the next two. */
+/*
+ * With the lock, like all that follow. Each call and writer has a slot, so that the holder never refuses it for their number. A lasting
+ * slot is one that only the application can end: a watch's, or that of a writer that it fills. -WEFT_ETIMEDOUT.
+ */
+int weft__client_take_slot(struct weft_cache *cache, bool is_lasting, uint64_t deadline_ns);
+void weft__client_free_slot(struct weft_cache *cache, bool is_lasting);
 struct cache_call *weft__client_find_call(struct weft_cache *cache, uint64_t tag);
 /* Takes fd. */
 void weft__client_deliver(struct cache_call *call, const struct cache_header *header, const char *text,
@@ -95,6 +105,12 @@ int weft__client_reserve(struct weft_cache *cache, uint64_t size_bytes, const st
 			 uint32_t flags, uint64_t deadline_ns, struct weft_blob_writer **out);
 /* Reads until the buffer is full or the input ends. Returns the count, or an error. */
 ssize_t weft__client_read(int fd, uint8_t *buffer, size_t len_bytes, uint64_t deadline_ns);
+
+/* retention.c */
+/* As weft__client_call, for a put or seal. With CACHE_F_RETAIN, the blob cannot be evicted until weft__retention_end. */
+int weft__retention_call(struct weft_cache *cache, struct cache_call *call, uint64_t deadline_ns);
+/* For one put of that blob, or with NULL for all puts. */
+void weft__retention_end(struct weft_cache *cache, const struct weft_blob_id *id);
 
 /* directory.c */
 /* Has the holder fetch the missing parts of a directory, several at a time. -WEFT_EVERSION: it predates directories. */

@@ -287,8 +287,9 @@ void weft_cache_opts_init(struct weft_cache_opts *opts, size_t size)
 
 static void init(struct weft_cache *cache)
 {
-	struct weft_list *lists[] = {&cache->calls,   &cache->backlog, &cache->held,  &cache->unoffered,
-				     &cache->offered, &cache->retired, &cache->spare, &cache->slabs};
+	struct weft_list *lists[] = {&cache->calls,     &cache->backlog, &cache->held,
+				     &cache->unoffered, &cache->offered, &cache->retired,
+				     &cache->spare,     &cache->slabs,   &cache->retained};
 	struct rlimit descriptors = {1024, 1024};
 
 	for (size_t i = 0; i < sizeof lists / sizeof(struct weft_list *); i++)
@@ -298,15 +299,18 @@ static void init(struct weft_cache *cache)
 	cache->pid = getpid();
 	cache->fd = cache->wake_fd = -1;
 	pthread_mutex_init(&cache->lock, NULL);
+	pthread_cond_init(&cache->slot_freed, NULL);
 }
 
 static void destroy(struct weft_cache *cache)
 {
 	disconnect(cache);
+	weft__retention_end(cache, NULL);
 	weft__table_fini(cache);
 	if (cache->wake_fd >= 0)
 		close(cache->wake_fd);
 	weft__rendezvous_fini(&cache->rendezvous);
+	pthread_cond_destroy(&cache->slot_freed);
 	pthread_mutex_destroy(&cache->lock);
 	free(cache);
 }

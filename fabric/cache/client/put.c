@@ -51,6 +51,12 @@ static void unmap(struct weft_blob_writer *writer)
 	writer->data = NULL;
 }
 
+/* Otherwise the library fills it, and ends it within one call. */
+static bool is_filled_by_application(uint32_t flags)
+{
+	return !(flags & CACHE_F_COPIED);
+}
+
 /* Makes the reservation, or enlarges it. The data may move. */
 static int resize(struct weft_blob_writer *writer, uint64_t size_bytes, uint64_t deadline_ns)
 {
@@ -60,6 +66,7 @@ static int resize(struct weft_blob_writer *writer, uint64_t size_bytes, uint64_t
 					      .flags = writer->flags & CACHE_F_OVERFLOW,
 					      .numa_node = writer->opts.numa_node},
 				  .generation = writer->generation,
+				  .has_slot = true,
 				  .repeatable = !writer->tag};
 	int rc = weft__client_call(writer->cache, &call, deadline_ns);
 
@@ -84,9 +91,17 @@ static int reserve(struct weft_cache *cache, uint64_t size_bytes, const struct w
 		return weft__client_no_memory();
 	writer->cache = cache;
 	writer->flags = flags;
-	rc = WEFT_OPTS_TAKE(weft_cache_put_opts, &writer->opts, opts);
-	if (rc == 0)
-		rc = resize(writer, size_bytes, deadline_ns);
+	rc = WEFT_OPTS_TAKE(weft_cache_put_opts, &writer->opts, opts) ?: weft__client_check_fork(cache);
+	if (rc == 0) {
+		pthread_mutex_lock(&cache->lock);
+		rc = weft__client_take_slot(cache, is_filled_by_application(flags), deadline_ns);
+		pthread_mutex_unlock(&cache->lock);
+	}
+	if (rc < 0) {
+		free(writer);
+		return rc;
+	}
+	rc = resize(writer, size_bytes, deadline_ns);
 	if (rc < 0)
 		weft_blob_writer_abort(&writer);
 	else
@@ -130,6 +145,7 @@ void weft_blob_writer_abort(struct weft_blob_writer **writer_pointer)
 		pthread_mutex_lock(&cache->lock);
 		if (writer->tag && writer->generation == cache->generation)
 			weft__client_notify(cache, CACHE_RELEASE, writer->tag, 0);
+		weft__client_free_slot(cache, is_filled_by_application(writer->flags));
 		pthread_mutex_unlock(&cache->lock);
 	}
 	free(writer);
@@ -144,13 +160,14 @@ int weft_blob_writer_seal(struct weft_blob_writer **writer_pointer, uint64_t siz
 					      .value = writer->tag,
 					      .flags = flags_of(&writer->opts) | writer->flags},
 				  .generation = writer->generation,
+				  .has_slot = true,
 				  .on_progress = writer->flags & CACHE_F_COPIED ? writer->opts.on_progress : NULL,
 				  .user = writer->opts.user};
 	int rc = weft__client_check_fork(writer->cache);
 
 	if (rc == 0) {
 		unmap(writer);
-		rc = weft__client_call(writer->cache, &call, deadline_ns);
+		rc = weft__retention_call(writer->cache, &call, deadline_ns);
 	}
 	if (rc == 0) {
 		*out = call.reply.id;
@@ -174,7 +191,7 @@ static int put_small(struct weft_cache *cache, const void *data, size_t len_byte
 				  .payload = data,
 				  .len_bytes = len_bytes,
 				  .repeatable = true};
-	int rc = weft__client_call(cache, &call, deadline_ns);
+	int rc = weft__retention_call(cache, &call, deadline_ns);
 
 	if (rc == 0)
 		*out = call.reply.id;

@@ -130,6 +130,7 @@ static int hold_part(struct tree_writer *writer, size_t index)
 	int rc = weft_cache_get(writer->cache, &writer->parts[index].id, &opts, writer->tree.deadline_ns,
 				&writer->contents[index].blob);
 
+	weft__retention_end(writer->cache, &writer->parts[index].id);
 	if (rc == -WEFT_ENOENT)
 		return weft_set_error(WEFT_ENOSPC, "other puts have evicted a part of %.200s; try again",
 				      writer->tree.root);
@@ -263,10 +264,14 @@ static int store_manifest(struct tree_writer *writer, struct weft_blob_id *out)
 	if (rc == 0) /* some file systems allow longer names */
 		rc = weft__directory_check(&manifest);
 	if (rc == 0)
-		rc = weft_cache_put(writer->cache, bytes, size_bytes, &opts, writer->tree.deadline_ns, &id);
+		rc = weft__client_put(writer->cache, bytes, size_bytes, &opts, CACHE_F_RETAIN, writer->tree.deadline_ns,
+				      &id);
 	free(bytes);
-	if (rc == 0) /* an older holder has pinned only the manifest */
-		rc = weft__client_fetch_parts(writer->cache, &id, &local, writer->tree.deadline_ns);
+	if (rc < 0)
+		return rc;
+	/* An older holder has pinned only the manifest. */
+	rc = weft__client_fetch_parts(writer->cache, &id, &local, writer->tree.deadline_ns);
+	weft__retention_end(writer->cache, &id);
 	if (rc == 0)
 		*out = id;
 	return rc;
@@ -300,7 +305,7 @@ static int store_tree(struct tree_writer *writer, struct weft_blob_id *out)
 {
 	int rc = weft__source_scan(&writer->tree) ?: lay_out(writer) ?: check_holes(writer);
 
-	writer->part_flags = CACHE_F_PART | (rc == 0 && exceeds_budget(writer) ? CACHE_F_OVERFLOW : 0);
+	writer->part_flags = CACHE_F_PART | CACHE_F_RETAIN | (rc == 0 && exceeds_budget(writer) ? CACHE_F_OVERFLOW : 0);
 	writer->part_opts = writer->opts;
 	writer->part_opts.pin = false; /* the manifest's pin covers them */
 	writer->part_opts.on_progress = report_progress;

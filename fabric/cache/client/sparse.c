@@ -87,7 +87,8 @@ int weft__sparse_put(struct weft_cache *cache, int fd, const struct file_version
 		count = find_extents(fd, size_bytes, alignment, extents);
 	part_bytes = count > DIRECTORY_EXTENTS_MAX ? UINT64_MAX : weft__extents_part_bytes(extents, count);
 	if (part_bytes <= size_bytes / 2 && size_bytes <= DIRECTORY_SPARSE_MAX_BYTES)
-		rc = weft__client_reserve(cache, part_bytes, opts, CACHE_F_PART | CACHE_F_COPIED, deadline_ns, &writer);
+		rc = weft__client_reserve(cache, part_bytes, opts, CACHE_F_PART | CACHE_F_RETAIN | CACHE_F_COPIED,
+					  deadline_ns, &writer);
 	for (size_t i = 0; rc == 0 && i < count; i++) {
 		rc = read_extent(fd, version, extents[i], (uint8_t *)weft_blob_writer_data(writer) + done, deadline_ns);
 		done += extents[i].len_bytes;

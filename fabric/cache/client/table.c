@@ -282,14 +282,25 @@ static struct cache_entry *spare_entry(struct weft_cache *cache)
 	return entry;
 }
 
-/* Makes the entry for the reply to a get, with one reference. */
+/* Gives a reference if the blob is mapped in the form that a get with these flags needs. */
+static bool try_mapped(struct weft_cache *cache, const struct cache_header *get, struct cache_entry **out)
+{
+	*out = find(cache, &get->id);
+	return *out && (!(get->flags & CACHE_F_FILE) || (*out)->mapping->fd >= 0) && try_ref(*out);
+}
+
+/* Gives a reference to the entry for the reply to a get. Concurrent gets share one, because each may cost a descriptor. */
 static int publish(struct weft_cache *cache, struct cache_call *call, struct cache_entry **out)
 {
 	const struct weft_blob_id *id = &call->request.id;
 	bool has_hold = call->generation == cache->generation && cache->fd >= 0;
-	struct cache_entry *entry = spare_entry(cache), *previous;
-	int rc = entry ? map(cache, call, &entry->mapping) : weft__client_no_memory();
+	struct cache_entry *entry = NULL, *previous;
+	int rc = 0;
 
+	if (!try_mapped(cache, &call->request, out)) {
+		entry = spare_entry(cache);
+		rc = entry ? map(cache, call, &entry->mapping) : weft__client_no_memory();
+	}
 	if (rc != 0 || !entry) {
 		if (has_hold)
 			weft__client_notify(cache, CACHE_RELEASE, call->request.tag, 0);
@@ -300,7 +311,7 @@ static int publish(struct weft_cache *cache, struct cache_call *call, struct cac
 	entry->shared = call->reply.flags & CACHE_F_SHARED;
 	entry->tag = has_hold ? call->request.tag : 0;
 	move_to(entry, has_hold ? &cache->held : &cache->unoffered);
-	previous = find(cache, id); /* in a slab, or from another thread's get */
+	previous = find(cache, id); /* in a slab */
 	if (previous)
 		retire(previous);
 	take_used(entry);
@@ -335,8 +346,7 @@ __attribute__((noinline)) int weft__client_get(struct weft_cache *cache, const s
 	call.on_progress = opts.on_progress;
 	call.user = opts.user;
 	pthread_mutex_lock(&cache->lock);
-	entry = find(cache, id);
-	if (!entry || (opts.as_file && entry->mapping->fd < 0) || !try_ref(entry)) {
+	if (!try_mapped(cache, &call.request, &entry)) {
 		rc = weft__client_call_locked(cache, &call, deadline_ns);
 		if (rc == 0)
 			rc = publish(cache, &call, &entry);

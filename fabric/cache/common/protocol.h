@@ -67,6 +67,7 @@ enum cache_flag {
 	CACHE_F_PART = 1 << 12,      /* PUT, SEAL, GET: it is stored for a directory */
 	CACHE_F_MEMORY = 1 << 13,    /* PIN: keep it in memory. An older holder always does */
 	CACHE_F_OVERFLOW = 1 << 14,  /* RESERVE, GROW: it is for a directory that exceeds the budget */
+	CACHE_F_RETAIN = 1 << 15,    /* PUT, SEAL: leave a hold. A holder before 0.5.0 ignores it */
 };
 
 struct cache_header {

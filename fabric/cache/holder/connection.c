@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The holder's end of a client's socket. It never blocks: a client that breaks the protocol or stops reading is disconnected.
+ * The holder's end of a client's socket. It never blocks: a client that breaks the protocol, or that sends requests without
+ * reading the replies, is disconnected.
  */
 #include "holder/holder.h"
 
@@ -13,7 +14,6 @@
 
 #define PACKETS_PER_TURN 16
 #define OUTPUT_MAX 4096 /* plus one recall for each hold */
-#define OUTPUT_FDS_MAX 64
 
 struct packet {
 	struct weft_list link;
@@ -28,7 +28,8 @@ static void drop_packet(struct cache_client *client, struct packet *packet)
 	weft_list_remove(&packet->link);
 	client->output_count--;
 	if (packet->fd >= 0) {
-		client->output_fds--;
+		if (client->output_fds-- == CACHE_OUTPUT_FDS_MAX)
+			weft__holder_wake(client->holder);
 		close(packet->fd);
 	}
 	free(packet);
@@ -39,7 +40,8 @@ static bool enqueue(struct cache_client *client, const struct cache_header *head
 {
 	struct packet *packet;
 
-	if (client->output_count >= OUTPUT_MAX + client->hold_count || client->output_fds >= OUTPUT_FDS_MAX)
+	if (client->output_count >= OUTPUT_MAX + client->hold_count ||
+	    (fd >= 0 && client->output_fds == CACHE_OUTPUT_FDS_MAX))
 		return false;
 	packet = malloc(sizeof *packet + len_bytes);
 	if (!packet)

@@ -23,6 +23,7 @@
 #define CACHE_PENDING JOB_PENDING /* also the result of a request that is not finished yet */
 #define CACHE_SLAB_BYTES ((size_t)1 << 20)
 #define CACHE_BUDGET_MIN_BYTES (UINT64_C(4) << 20)
+#define CACHE_OUTPUT_FDS_MAX 64 /* queued for one client; requests that would add another wait */
 #define CACHE_ANY_UID UINT32_MAX
 #define CACHE_EARLIER_BOOT_NS 1 /* as a put's time, which cannot be compared with times before this boot */
 #define CACHE_STEP_EXTENTS 8    /* of at most a huge page each */

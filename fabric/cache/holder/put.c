@@ -51,7 +51,7 @@ static int finish_put(struct cache_request *request, struct cache_blob *blob, bo
 	stats->put_bytes += blob->size_bytes;
 	copies += !!(request->header.flags & CACHE_F_COPIED);
 	stats->put_copied_bytes += copies * blob->size_bytes;
-	return 0;
+	return request->header.flags & CACHE_F_RETAIN ? weft__hold_open(request->client, request->header.tag, blob) : 0;
 }
 
 static void on_job_done(struct pool_job *job, int status)

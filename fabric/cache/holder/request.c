@@ -7,7 +7,7 @@
 
 #include <weft/driver.h>
 
-#define REQUESTS_MAX 1024 /* of one client */
+#define REQUESTS_MAX 2048 /* of one client; see SLOTS_MAX in client/call.c */
 
 static cache_handler_fn *const handlers[CACHE_TYPE_COUNT] = {
 	[CACHE_PUT] = weft__handle_put,
@@ -77,13 +77,23 @@ void weft__cache_request_reply(struct cache_request *request, const void *payloa
 	weft__connection_send(request->client, &request->reply, payload, len_bytes, fd);
 }
 
+static bool replies_with_fd(const struct cache_request *request)
+{
+	enum cache_type type = request->header.type;
+
+	return type == CACHE_GET || type == CACHE_RESERVE || type == CACHE_GROW || type == CACHE_LIST ||
+	       type == CACHE_NAME_LIST;
+}
+
 static void run(struct cache_task *task)
 {
 	struct cache_request *request = WEFT_CONTAINER_OF(task, struct cache_request, task);
 	int rc = weft__error_restore(request->status, &request->error);
 
 	if (rc == 0) {
-		rc = handlers[request->header.type](request);
+		bool must_wait = request->client->output_fds == CACHE_OUTPUT_FDS_MAX && replies_with_fd(request);
+
+		rc = must_wait ? -WEFT_EAGAIN : handlers[request->header.type](request);
 		if (rc == -WEFT_EAGAIN)
 			weft__holder_wait(request->holder, task);
 		if (rc == -WEFT_EAGAIN || rc == CACHE_PENDING)
@@ -111,7 +121,7 @@ void weft__cache_request_start(struct cache_client *client, struct cache_request
 	weft_list_push_back(&client->requests, &request->client_link);
 	if (++client->request_count > REQUESTS_MAX)
 		request->status = weft__error_save(
-			weft_set_error(WEFT_EBUSY, "a connection to the cache may have %d calls and writers",
+			weft_set_error(WEFT_EBUSY, "a connection to the cache may have %d writers and watches",
 				       REQUESTS_MAX),
 			&request->error);
 	else if (weft__cache_request_authorize(request) < 0)
