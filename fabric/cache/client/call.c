@@ -28,8 +28,13 @@ void weft__client_wake_calls(struct weft_cache *cache)
 		pthread_cond_signal(&WEFT_CONTAINER_OF(at, struct cache_call, link)->wake);
 }
 
-void weft__client_deliver(struct cache_call *call, const struct cache_header *header, const char *text,
-			  size_t len_bytes, int fd)
+bool weft__client_is_throttled(const struct weft_cache *cache)
+{
+	return cache->pending_fd_count > cache->mapping_limit / 2;
+}
+
+void weft__client_deliver(struct weft_cache *cache, struct cache_call *call, const struct cache_header *header,
+			  const char *text, size_t len_bytes, int fd)
 {
 	call->reply = *header;
 	memcpy(call->text, text, len_bytes);
@@ -41,6 +46,8 @@ void weft__client_deliver(struct cache_call *call, const struct cache_header *he
 		call->fd = fd;
 	else if (fd >= 0)
 		close(fd);
+	call->has_pending_fd = call->fd >= 0 && !call->is_in_callback; /* a callback may wait for another reply */
+	cache->pending_fd_count += call->has_pending_fd;
 	pthread_cond_signal(&call->wake);
 }
 
@@ -127,7 +134,7 @@ static void poll_for_reply(struct weft_cache *cache, const struct cache_call *ca
 		pthread_mutex_unlock(&cache->lock);
 		sched_yield();
 		pthread_mutex_lock(&cache->lock);
-		if (cache->fd < 0 || !weft_list_empty(&cache->unoffered))
+		if (cache->fd < 0 || !weft_list_empty(&cache->unoffered) || weft__client_is_throttled(cache))
 			return;
 		if (!weft__client_receive(cache))
 			shutdown(cache->fd, SHUT_RDWR); /* the thread reconnects */
@@ -145,9 +152,11 @@ static int await_reply(struct weft_cache *cache, struct cache_call *call, uint64
 			return holder_lost();
 		if (call->progressed && call->on_progress && weft__client_wait_ms(deadline_ns, 1)) {
 			call->progressed = false;
+			call->is_in_callback = true;
 			pthread_mutex_unlock(&cache->lock);
 			call->on_progress(done_bytes, total_bytes, call->user);
 			pthread_mutex_lock(&cache->lock);
+			call->is_in_callback = false;
 		} else if (!sleep_on(cache, &call->wake, deadline_ns)) {
 			weft__client_notify(cache, CACHE_RELEASE, call->request.tag, 0);
 			if (call->text_bytes)
@@ -179,6 +188,10 @@ int weft__client_call_locked(struct weft_cache *cache, struct cache_call *call, 
 	}
 	weft_list_remove(&call->link);
 	pthread_cond_destroy(&call->wake);
+	if (call->has_pending_fd && weft__client_is_throttled(cache))
+		weft__client_wake_thread(cache);
+	cache->pending_fd_count -= call->has_pending_fd;
+	call->has_pending_fd = false;
 	if (!call->has_slot)
 		weft__client_free_slot(cache, is_watch);
 	return rc;

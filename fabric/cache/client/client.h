@@ -21,7 +21,8 @@ struct cache_call {
 	struct cache_header request;
 	const void *payload;
 	size_t len_bytes;
-	bool repeatable;     /* sent again to a restarted holder */
+	bool repeatable; /* sent again to a restarted holder */
+	bool is_in_callback, has_pending_fd;
 	bool has_slot;       /* its writer's */
 	uint64_t generation; /* if not 0, the connection that it must use; afterwards the one that it used */
 	weft_cache_progress_fn *on_progress;
@@ -52,7 +53,8 @@ struct weft_cache {
 	struct weft_list calls;
 	unsigned int slot_count, lasting_slot_count; /* see weft__client_take_slot */
 	pthread_cond_t slot_freed;
-	struct weft_list backlog; /* notifications that did not fit into the socket */
+	unsigned int pending_fd_count; /* received for calls whose threads have not woken yet */
+	struct weft_list backlog;      /* notifications that did not fit into the socket */
 	/* Entries: with a hold; to be offered; being offered; serving no more gets; unused. */
 	struct weft_list held, unoffered, offered, retired, spare;
 	unsigned int offer_count;
@@ -88,9 +90,11 @@ int weft__client_call_locked(struct weft_cache *cache, struct cache_call *call, 
 int weft__client_take_slot(struct weft_cache *cache, bool is_lasting, uint64_t deadline_ns);
 void weft__client_free_slot(struct weft_cache *cache, bool is_lasting);
 struct cache_call *weft__client_find_call(struct weft_cache *cache, uint64_t tag);
+/* Whether to stop receiving, because replies that arrive faster than their threads wake could use up the descriptors. */
+bool weft__client_is_throttled(const struct weft_cache *cache);
 /* Takes fd. */
-void weft__client_deliver(struct cache_call *call, const struct cache_header *header, const char *text,
-			  size_t len_bytes, int fd);
+void weft__client_deliver(struct weft_cache *cache, struct cache_call *call, const struct cache_header *header,
+			  const char *text, size_t len_bytes, int fd);
 void weft__client_wake_calls(struct weft_cache *cache);
 
 /* put.c */

@@ -221,7 +221,7 @@ bool weft__client_receive(struct weft_cache *cache)
 		return len == -WEFT_EAGAIN;
 	call = header.type == CACHE_RECALL ? NULL : weft__client_find_call(cache, header.tag);
 	if (call && !call->replied) {
-		weft__client_deliver(call, &header, text, (size_t)len, fd);
+		weft__client_deliver(cache, call, &header, text, (size_t)len, fd);
 		return true;
 	}
 	if (fd >= 0)
@@ -260,7 +260,7 @@ static void *run_thread(void *argument)
 
 		if (fd >= 0 && flush_backlog(cache))
 			weft__table_offer(cache);
-		wanted = POLLIN | (cache->blocked ? POLLOUT : 0);
+		wanted = (weft__client_is_throttled(cache) ? 0 : POLLIN) | (cache->blocked ? POLLOUT : 0);
 		pthread_mutex_unlock(&cache->lock);
 		if (fd >= 0)
 			events = wait_for(cache, fd, wanted, -1);

@@ -351,9 +351,9 @@ __attribute__((noinline)) int weft__client_get(struct weft_cache *cache, const s
 		if (rc == 0)
 			rc = publish(cache, &call, &entry);
 	}
-	pthread_mutex_unlock(&cache->lock);
-	if (call.fd >= 0)
+	if (call.fd >= 0) /* before the next reply can bring another */
 		close(call.fd);
+	pthread_mutex_unlock(&cache->lock);
 	if (rc == 0)
 		*out = &entry->blob;
 	return rc;
