@@ -344,7 +344,11 @@ static int run_run(struct invocation *in)
 	if (readlink("/proc/self", content.pid, sizeof content.pid - 1) < 0)
 		return fail_on("/proc/self");
 	snprintf(content.descriptors, sizeof content.descriptors, "/proc/%s/fd", content.pid);
-	status = cluster_status(cache_get_blob(in, true, &content.blob));
+	status = cache_get_blob(in, true, &content.blob);
+	if (status == -WEFT_ENOSPC ||
+	    status == -WEFT_EQUOTA) /* a blob in a slab can be copied without a file of its own */
+		status = cache_get_blob(in, false, &content.blob);
+	status = cluster_status(status);
 	if (status != 0)
 		return status;
 	status = cluster_status(find_file(in, &content)) ?: run_content(in, &content);
