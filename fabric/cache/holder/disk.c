@@ -283,6 +283,7 @@ static int lock_directory(struct cache_disk *disk)
 	(void)unlinkat(disk->fd, DISK_TEMPORARY, 0);
 	examine_directory(disk);
 	disk->has_tmpfile = supports_tmpfile(disk->fd);
+	weft__disk_watch_start(disk);
 	return 0;
 }
 
@@ -295,6 +296,7 @@ int weft__disk_open(struct weft_cache_holder *holder, const struct weft_cache_ho
 	*disk = (struct cache_disk){.holder = holder,
 				    .path = strdup(opts->disk_dir),
 				    .fd = -1,
+				    .watch.fd = -1,
 				    .budget_bytes = opts->disk_budget_bytes,
 				    .boot = read_boot(),
 				    .is_member = opts->join_timeout_ns > 0,
@@ -334,6 +336,7 @@ void weft__disk_stop(struct weft_cache_holder *holder)
 	if (!disk)
 		return;
 	disk->is_closing = true;
+	weft__disk_watch_stop(disk);
 	weft_work_cancel(holder->worker, &disk->step);
 	weft_timer_cancel(holder->worker, &disk->commit_timer);
 	weft_timer_cancel(holder->worker, &disk->retry_timer);

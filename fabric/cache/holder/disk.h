@@ -58,6 +58,7 @@ struct cache_disk {
 	uint64_t budget_bytes, file_bytes; /* 0: no budget */
 	struct job_pool thread;
 	struct weft_work_item step;
+	struct weft_fd_watch watch; /* inotify; fd is -1 without it */
 	struct weft_timer commit_timer, retry_timer;
 	uint64_t last_commit_ns;
 	struct disk_load *load; /* NULL once that has ended */
@@ -227,10 +228,12 @@ void weft__disk_loads_stop(struct cache_disk *disk);
 void weft__blob_set_integrity(struct cache_blob *blob, enum cache_integrity integrity);
 /* Its file has failed with status and the last error. The blob may be removed. */
 void weft__blob_report_damage(struct cache_blob *blob, int status);
-/* Whether a saved blob's file has been deleted or truncated. Then it reports the damage, which may remove a blob that is not in memory. */
-bool weft__blob_check_lost_file(struct cache_blob *blob);
 /* Gives a damaged blob its content again. */
 void weft__blob_repair(struct cache_blob *blob, struct cache_file *file, uint64_t offset, uint64_t size_bytes);
+
+/* disk_watch.c */
+void weft__disk_watch_start(struct cache_disk *disk);
+void weft__disk_watch_stop(struct cache_disk *disk);
 
 /* lost_pins.c */
 /* Logs a dropped plain pin, and raises the problem. During the load, that is left to one weft__lost_pins_publish. */

@@ -5,7 +5,6 @@
 #include "common/directory.h"
 #include "holder/disk.h"
 
-#include <errno.h>
 #include <weft/log.h>
 #include <weft/problem.h>
 
@@ -80,21 +79,6 @@ void weft__blob_report_damage(struct cache_blob *blob, int status)
 		drop_plain_pins(blob);
 		weft__blob_remove(blob, false);
 	}
-}
-
-bool weft__blob_check_lost_file(struct cache_blob *blob)
-{
-	char name[DISK_NAME_BYTES];
-	struct stat info;
-
-	if (blob->disk_state != BLOB_WRITTEN || blob->integrity != BLOB_INTACT || !blob->pins || blob->load)
-		return false;
-	if (fstatat(blob->file->holder->disk->fd, disk_blob_name(&blob->id, name), &info, 0) < 0
-		    ? errno != ENOENT
-		    : (uint64_t)info.st_size == blob->size_bytes)
-		return false;
-	weft__blob_report_damage(blob, weft__disk_damaged());
-	return true;
 }
 
 /* The size was taken from the damaged file. */

@@ -200,7 +200,7 @@ static int evict(struct weft_cache_holder *holder, const struct cache_task *task
 			weft__blob_recall(blob, false);
 		else if (!blob->pins)
 			weft__blob_remove(blob, true);
-		else if (!weft__blob_check_lost_file(blob) && weft__blob_unload(blob) < 0)
+		else if (weft__blob_unload(blob) < 0)
 			return -WEFT_ENOMEM;
 	}
 }

@@ -276,14 +276,6 @@ static int verify_now(struct cache_blob *blob, void *task)
 		       : 0;
 }
 
-/* Ends the visit if the visited blob itself may have been removed. The parts of a pinned directory stay. */
-static int check_file(struct cache_blob *blob, void *visited)
-{
-	bool is_visited = blob == visited;
-
-	return weft__blob_check_lost_file(blob) && is_visited;
-}
-
 int weft__handle_sync(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
@@ -292,9 +284,6 @@ int weft__handle_sync(struct cache_request *request)
 
 	if (weft__holder_is_loading(holder, NULL, 0))
 		return -WEFT_EAGAIN;
-	while (!request->step && blob && blob->pins && weft__blob_visit(blob, check_file, blob))
-		blob = weft__blob_find_readable(holder, &request->header.id, request->client->user->uid);
-	request->step = 1;
 	if (!blob)
 		return -WEFT_ENOENT;
 	if (!blob->pins)

@@ -71,7 +71,7 @@ static int verify_duplicate(const struct cache_request *request, const struct we
 {
 	struct cache_blob *blob = weft__blob_find(request->holder, id);
 
-	if (!blob || weft__blob_check_lost_file(blob) || !blob->file->is_on_disk || blob->integrity == BLOB_DAMAGED ||
+	if (!blob || !blob->file->is_on_disk || blob->integrity == BLOB_DAMAGED ||
 	    (blob->loaded_at > request->task.started_at && !blob->load_status))
 		return 0;
 	return weft__blob_load(blob, LOAD_VERIFY, request->task.started_at);

@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Notices when another program deletes or truncates a saved file, so that its blob no longer counts as durable. With inotify, the
+ * worker need not look at the files before it evicts a blob or confirms a copy, which would block it on a slow disk.
+ */
+#include "holder/disk.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/epoll.h>
+#include <sys/inotify.h>
+#include <unistd.h>
+#include <weft/log.h>
+#include <weft/os.h>
+
+#define EVENTS (IN_DELETE | IN_MOVED_FROM | IN_MODIFY | IN_EXCL_UNLINK)
+
+/* The holder does not change the file of a saved pin, so its own events almost never lead to the stat. */
+static void check_file(struct cache_disk *disk, struct cache_blob *blob)
+{
+	char name[DISK_NAME_BYTES];
+	struct stat info;
+
+	if (!blob || !blob->pins || blob->disk_state != BLOB_WRITTEN || blob->integrity == BLOB_DAMAGED)
+		return;
+	if (fstatat(disk->fd, disk_blob_name(&blob->id, name), &info, 0) < 0
+		    ? errno != ENOENT
+		    : (uint64_t)info.st_size == blob->size_bytes)
+		return;
+	blob->load = NULL; /* abandons a load, which may have opened the file before */
+	weft__blob_report_damage(blob, weft__disk_damaged());
+	weft__holder_wake(disk->holder);
+	if (disk->holder->remote)
+		disk->holder->remote->resume(disk->holder->remote_user);
+}
+
+static void check_all_files(struct cache_disk *disk)
+{
+	const struct s3fifo_queue *queues[] = {&disk->holder->fifo.main, &disk->holder->fifo.small};
+
+	for (size_t queue = 0; queue < 2; queue++)
+		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries)
+			check_file(disk, WEFT_CONTAINER_OF(at, struct cache_blob, entry.link));
+}
+
+/* Nothing is durable until the next commit. That can wait, because someone may be removing the whole directory. */
+static void forget_index(struct cache_disk *disk)
+{
+	disk->committed_at = 0;
+	weft__disk_retry_later(disk);
+}
+
+static void handle_event(struct cache_disk *disk, const struct inotify_event *event)
+{
+	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	struct weft_blob_id id;
+
+	if (event->mask & IN_Q_OVERFLOW)
+		check_all_files(disk);
+	if (!event->len)
+		return;
+	snprintf(text, sizeof text, "%.64s", event->name);
+	if (strcmp(event->name, DISK_INDEX) == 0)
+		forget_index(disk);
+	else if (weft_blob_id_parse(text, &id) == 0 && strcmp(event->name + strlen(text), DISK_SUFFIX) == 0)
+		check_file(disk, weft__blob_find(disk->holder, &id));
+}
+
+static void on_events(struct weft_fd_watch *watch, uint32_t events, void *disk)
+{
+	_Alignas(struct inotify_event) char buffer[16384];
+	ssize_t len = read(watch->fd, buffer, sizeof buffer);
+
+	(void)events;
+	for (ssize_t offset = 0; offset < len;) {
+		const struct inotify_event *event = (const void *)(buffer + offset);
+
+		handle_event(disk, event);
+		offset += (ssize_t)(sizeof *event + event->len);
+	}
+}
+
+void weft__disk_watch_start(struct cache_disk *disk)
+{
+	int fd = WEFT_CLOSE_ON_FORK(inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
+
+	disk->watch = (struct weft_fd_watch){.fd = fd, .events = EPOLLIN, .ready = on_events, .user = disk};
+	if (fd < 0 || inotify_add_watch(fd, disk->path, EVENTS) < 0)
+		weft_log(WEFT_LOG_WARN, "cache",
+			 "cannot watch %s for deleted files: %m; raise the limits in /proc/sys/fs/inotify", disk->path);
+	else if (weft_worker_add_fd(disk->holder->worker, &disk->watch) == 0)
+		return;
+	if (fd >= 0)
+		close(fd);
+	disk->watch.fd = -1;
+}
+
+void weft__disk_watch_stop(struct cache_disk *disk)
+{
+	if (disk->watch.fd < 0)
+		return;
+	weft_worker_remove_fd(disk->holder->worker, &disk->watch);
+	close(disk->watch.fd);
+	disk->watch.fd = -1;
+}
