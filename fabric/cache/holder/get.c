@@ -9,6 +9,7 @@
 #define SYNC_POLL_NS UINT64_C(2000000)
 #define MAJORITY_WAIT_NS UINT64_C(30000000000)
 #define PROGRESS_NS UINT64_C(50000000)
+#define LIGHT_CLIENT_REQUESTS 16
 
 static int ask_remote(struct cache_request *request, void (*ask)(void *user, struct cache_remote_request *request))
 {
@@ -23,6 +24,7 @@ static int ask_remote(struct cache_request *request, void (*ask)(void *user, str
 							.copies = request->remote.copies,
 							.is_part = request->header.flags & CACHE_F_PART,
 							.with_parts = request->header.flags & CACHE_F_DIRECTORY};
+	request->remote.is_from_light_client = request->client->request_count <= LIGHT_CLIENT_REQUESTS;
 	ask(request->holder->remote_user, &request->remote);
 	return CACHE_PENDING;
 }

@@ -180,7 +180,8 @@ size_t weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_f
 			for (unsigned int i = 0; visit && blob->integrity != BLOB_DAMAGED && i < blob->owner_count; i++)
 				visit(&(struct cache_ownership){blob->id, blob->owners[i].user->uid,
 								blob->owners[i].pinned, blob->is_directory,
-								blob->owners[i].keeps},
+								blob->owners[i].keeps,
+								blob->disk_state == BLOB_WRITTEN},
 				      user);
 			count += blob->owner_count;
 		}

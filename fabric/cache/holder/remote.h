@@ -32,6 +32,7 @@ struct cache_remote_request {
 	struct weft_cache_copies *copies; /* count of copies: the result */
 	bool with_parts;                  /* get: if it is a directory */
 	bool is_part;                     /* get: only a directory wants it */
+	bool is_from_light_client;        /* get: its connection has few requests */
 	void *user;                       /* the remote's */
 };
 
@@ -194,6 +195,7 @@ struct cache_ownership {
 	bool is_pinned; /* itself, not as a part of a directory */
 	bool is_directory;
 	bool is_kept;
+	bool is_saved; /* in the directory on disk */
 };
 
 typedef void cache_owner_fn(const struct cache_ownership *owned, void *user);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
+#include <weft/assert.h>
 #include <weft/log.h>
 
 #define SEARCH_INTERVAL_NS (250 * TRANSFER_MS)
@@ -49,15 +50,16 @@ static bool withdraw(struct weft__scheduler *scheduler, struct weft__slot *slot)
 	return weft__receive_withdraw(WEFT_CONTAINER_OF(scheduler, struct cache_fetch, scheduler), slot);
 }
 
-int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
+int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid, bool may_start,
 		     struct cache_fetch **out)
 {
 	struct cache_fetch *fetch = *out = find_with_sources(cluster, id) ?: weft__fetch_find(cluster, id, uid);
 
 	if (fetch)
 		return 0;
-	if (cluster->fetch_count == TRANSFER_FETCHES_MAX)
+	if (!may_start)
 		return -WEFT_EAGAIN;
+	WEFT_ASSERT(cluster->fetch_count < TRANSFER_FETCHES_MAX);
 	fetch = *out = calloc(1, sizeof *fetch);
 	if (!fetch)
 		return weft_set_error(WEFT_ENOMEM, "no memory for a fetch");
@@ -323,7 +325,7 @@ void weft__fetch_step(struct weft_cache_cluster *cluster)
 			weft__scheduler_withdraw(&fetch->scheduler, NULL);
 			if (fetch->users)
 				continue;
-			if (cluster->fetch_count == TRANSFER_FETCHES_MAX) /* retrievals may be waiting for its place */
+			if (cluster->fetch_count >= TRANSFER_BULK_FETCHES_MAX) /* retrievals may be waiting */
 				weft__transfer_wake(cluster);
 			drop(fetch);
 			continue;

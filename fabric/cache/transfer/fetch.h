@@ -39,8 +39,8 @@ struct cache_fetch {
 /* That user's fetch that has not ended, or NULL. */
 struct cache_fetch *weft__fetch_find(const struct weft_cache_cluster *cluster, const struct weft_blob_id *id,
 				     uint32_t uid);
-/* Gives any user's fetch that has sources, or else finds or starts that user's. -WEFT_EAGAIN until another ends; -WEFT_ENOMEM. */
-int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid,
+/* Gives any user's fetch that has sources, or else finds or starts that user's. -WEFT_EAGAIN without may_start; -WEFT_ENOMEM. */
+int weft__fetch_open(struct weft_cache_cluster *cluster, const struct weft_blob_id *id, uint32_t uid, bool may_start,
 		     struct cache_fetch **out);
 /* Tells all who wait. An error comes with weft_last_error. */
 void weft__fetch_end(struct cache_fetch *fetch, int status);

@@ -19,7 +19,7 @@
 struct handed_blob {
 	struct weft_blob_id id;
 	uint32_t uid;
-	bool is_directory;
+	bool is_directory, is_saved, is_only_named;
 	uint64_t pinning_host; /* whose plain pin goes with it, or 0 */
 };
 
@@ -59,7 +59,11 @@ static void select_blob(const struct cache_ownership *owned, void *user)
 {
 	const struct blob_selection *selection = user;
 	struct cache_hand_over *hand_over = selection->hand_over;
-	struct handed_blob blob = {owned->id, owned->uid, owned->is_directory,
+	struct handed_blob blob = {owned->id,
+				   owned->uid,
+				   owned->is_directory,
+				   owned->is_saved,
+				   !owned->is_pinned && !owned->is_kept,
 				   owned->is_pinned ? selection->cluster->self : 0};
 
 	if (owned->is_pinned || owned->is_kept ||
@@ -76,6 +80,12 @@ static void select_blob(const struct cache_ownership *owned, void *user)
 		blob.pinning_host = KEEP_OF(at)->key;
 		hand_over->blobs[hand_over->count++] = blob;
 	}
+}
+
+/* A service manager may kill a long stop, and that loses only the blobs that are not on disk. */
+static int compare_unsaved_first(const void *a, const void *b)
+{
+	return ((const struct handed_blob *)a)->is_saved - ((const struct handed_blob *)b)->is_saved;
 }
 
 static int start(struct weft_cache_cluster *cluster, const struct weft_blob_id *named, size_t named_count)
@@ -97,6 +107,7 @@ static int start(struct weft_cache_cluster *cluster, const struct weft_blob_id *
 		qsort(memcpy(selection.named, named, named_count * sizeof *named), named_count, sizeof *named,
 		      compare_ids);
 	weft__holder_owners(cluster->holder, select_blob, &selection);
+	qsort(hand_over->blobs, hand_over->count, sizeof *hand_over->blobs, compare_unsaved_first);
 	free(selection.named);
 	hand_over->deadline_ns = weft_worker_now(cluster->worker) + TIMEOUT_NS;
 	return 0;
@@ -185,6 +196,13 @@ void weft__hand_over_on_request(struct weft_cache_cluster *cluster, const struct
 	}
 }
 
+/* Eviction has already taken a part of it from all hosts, so this host has no copy to lose. */
+static bool is_already_lost(struct weft_cache_cluster *cluster, const struct handed_blob *blob, int status)
+{
+	return status == -WEFT_ENOENT && blob->is_only_named &&
+	       !weft__holder_has_whole(cluster->holder, &blob->id, blob->uid);
+}
+
 void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from,
 			       const struct weft__transfer_message *report)
 {
@@ -199,7 +217,8 @@ void weft__hand_over_on_report(struct weft_cache_cluster *cluster, uint64_t from
 		push->retransmit_ns = weft_worker_now(cluster->worker) + SAVE_POLL_NS;
 	} else if (report->status == -WEFT_EUNREACHABLE) {
 		skip_unreachable(cluster, push);
-	} else if (transfer_report_status(report, push->blob->is_directory) < 0) {
+	} else if (transfer_report_status(report, push->blob->is_directory) < 0 &&
+		   !is_already_lost(cluster, push->blob, report->status)) {
 		try_next_member(cluster, push);
 	} else {
 		struct cache_keep *passed_on =

@@ -45,11 +45,17 @@ void weft__retrieval_fetched(struct fetch_waiter *waiter, int status)
 		retrieval->status = weft__error_save(status, &retrieval->error);
 }
 
+static bool may_add_fetch(const struct cache_retrieval *retrieval)
+{
+	return retrieval->cluster->fetch_count <
+	       (retrieval->is_for_light_client ? TRANSFER_FETCHES_MAX : TRANSFER_BULK_FETCHES_MAX);
+}
+
 static int start_fetch(struct cache_retrieval *retrieval, struct fetch_waiter *waiter)
 {
 	const struct weft__transfer_message *push = retrieval->push;
 	struct cache_fetch *fetch;
-	int rc = weft__fetch_open(retrieval->cluster, &waiter->id, retrieval->uid, &fetch);
+	int rc = weft__fetch_open(retrieval->cluster, &waiter->id, retrieval->uid, may_add_fetch(retrieval), &fetch);
 
 	waiter->is_queued = rc == -WEFT_EAGAIN;
 	if (rc < 0)
@@ -77,7 +83,7 @@ static int advance_waiter(struct cache_retrieval *retrieval, struct fetch_waiter
 
 	if (!waiter->result)
 		return 0;
-	if (waiter->fetch || (waiter->is_queued && retrieval->cluster->fetch_count == TRANSFER_FETCHES_MAX))
+	if (waiter->fetch || (waiter->is_queued && !may_add_fetch(retrieval)))
 		return -WEFT_EAGAIN;
 	rc = weft__holder_acquire(retrieval->cluster->holder, &waiter->id, retrieval->uid, waiter->result);
 	if (rc == -WEFT_ENOENT && weft__holder_is_loading(retrieval->cluster->holder, &waiter->id, retrieval->uid))
@@ -211,6 +217,7 @@ void weft__cache_get_start(void *cluster, struct cache_remote_request *request)
 				    .uid = request->uid,
 				    .with_parts = request->with_parts,
 				    .is_part = request->is_part,
+				    .is_for_light_client = request->is_from_light_client,
 				    .update = update_get},
 				   request};
 	weft__retrieval_open(cluster, &get->retrieval);

@@ -25,7 +25,7 @@ struct cache_retrieval {
 	/* The owner sets these, and zeroes the rest. */
 	struct weft_blob_id id;
 	uint32_t uid;
-	bool with_parts, is_part;
+	bool with_parts, is_part, is_for_light_client;
 	uint64_t origin;                           /* of a broadcast */
 	const struct weft__transfer_message *push; /* its push, which names the sources; else NULL */
 	/* Called in each step with -WEFT_EAGAIN, and last with the result. It may close the retrieval. */

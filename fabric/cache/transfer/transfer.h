@@ -14,6 +14,7 @@
 
 #define TRANSFER_MS UINT64_C(1000000)
 #define TRANSFER_FETCHES_MAX 256
+#define TRANSFER_BULK_FETCHES_MAX 224 /* the rest is reserved for the gets of light clients */
 #define TRANSFER_RECENT_QUERIES 256
 
 enum weft__transfer_channel {

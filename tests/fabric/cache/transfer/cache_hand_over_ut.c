@@ -12,6 +12,8 @@
 #define PIECES 40 /* one a second, so a transfer takes longer than the timeout */
 
 static uint64_t now_ns, pushed_member, pushed_tag;
+static unsigned int saved_count; /* further blobs, which are listed first */
+static bool has_pushed_unsaved;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(weft__features_of) __wrap_weft__features_of;
@@ -50,9 +52,11 @@ const struct weft_list *__wrap_weft__holder_keeps(const struct weft_cache_holder
 size_t __wrap_weft__holder_owners(const struct weft_cache_holder *holder, cache_owner_fn *visit, void *user)
 {
 	(void)holder;
+	for (unsigned int i = 0; visit && i < saved_count; i++)
+		visit(&(struct cache_ownership){.uid = 1, .is_pinned = true, .is_saved = true}, user);
 	if (visit)
 		visit(&(struct cache_ownership){.is_pinned = true}, user);
-	return 1;
+	return saved_count + 1;
 }
 
 uint64_t __wrap_weft__search_start(struct weft_cache_cluster *cluster, struct weft__transfer_message *query)
@@ -77,6 +81,7 @@ bool __wrap_weft__transfer_send(struct weft_cache_cluster *cluster, uint64_t mem
 	(void)cluster;
 	pushed_member = member;
 	pushed_tag = message->tag;
+	has_pushed_unsaved |= message->uid == 0;
 	return true;
 }
 
@@ -136,11 +141,24 @@ static void endless_restarts_do_not_keep_a_member_from_stopping(void)
 	weft__hand_over_close(&cluster);
 }
 
+static void blobs_that_are_not_on_disk_go_first(void)
+{
+	struct weft_cache_cluster cluster = {.holder = (void *)&cluster};
+
+	saved_count = 100;
+	has_pushed_unsaved = false;
+	CU_ASSERT_EQUAL(weft_cache_cluster_hand_over(&cluster, NULL, 0), -WEFT_EAGAIN);
+	CU_ASSERT_TRUE(has_pushed_unsaved);
+	weft__hand_over_close(&cluster);
+	saved_count = 0;
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_transfer_that_restarts_at_another_member_is_progress),
 		SUITE_CASE(endless_restarts_do_not_keep_a_member_from_stopping),
+		SUITE_CASE(blobs_that_are_not_on_disk_go_first),
 	};
 
 	return suite_main("cache_hand_over", cases, SUITE_COUNT(cases), argc, argv);
