@@ -33,6 +33,28 @@ def test_more_gets_than_a_connection_or_host_takes_at_once(cluster: Cluster, scr
         assert client.wait() == 0, client.stderr
 
 
+@pytest.mark.full
+def test_a_get_does_not_wait_behind_the_many_gets_of_another_client(cluster: Cluster, scratch: Path,
+                                                                    program: Callable[..., Path]) -> None:
+    reader, healthy, stalled = cluster.up(3, *PATIENT, "--grace=60s", voters=1)
+    burst, path = program("cache_burst", "-lweft-cache"), random_file(scratch, 100)
+    stalled.run(burst, "put")
+    blob = put(healthy, path)
+    os.kill(stalled.member.pid, signal.SIGSTOP)
+    greedy = reader.start(burst, "get")
+    eventually(lambda: counter(reader, "misses") >= 1000)
+    assert_gets(reader, blob, path, "--timeout=20s")
+    os.kill(stalled.member.pid, signal.SIGCONT)
+    assert greedy.wait() == 0, greedy.stderr
+
+
+def test_replies_do_not_use_up_the_descriptors(host: Host, scratch: Path, program: Callable[..., Path]) -> None:
+    host.start("weft", "cache", "serve").expect("ready")
+    burst = program("cache_burst", "-lweft-cache")
+    host.run(burst, "put")
+    host.run("prlimit", "--nofile=32", burst, "get")
+
+
 def test_a_put_does_not_evict_the_parts_of_a_directory_that_is_being_put(host: Host, scratch: Path) -> None:
     host.start("weft", "cache", "serve", "--dir", scratch / "disk", "--budget=4MiB").expect("ready")
     trees = [scratch / f"tree{number}" for number in range(8)]

@@ -157,6 +157,37 @@ def test_a_file_that_is_deleted_under_the_holder_is_saved_again(host: Host, scra
     assert cache(host, "pin", "--wait", only_on_disk, check=False).returncode and holder.stop() == 0
 
 
+@pytest.mark.full
+def test_copies_do_not_count_a_file_that_is_deleted_on_another_host(cluster: Cluster, scratch: Path) -> None:
+    first, _ = cluster.up(2, *PATIENT, voters=1,
+                          host_options={"h2": ["--cache-dir", scratch / "disk", "--cache-budget=4MiB"]})
+    for path in random_file(scratch, MIB), random_file(scratch, 5 * MIB):
+        blob = put(first, path, "--copies=2", "--wait")
+        (scratch / f"disk/{blob}.blob").unlink()
+        cache(first, "pin", blob, "--copies=2", "--wait")
+        first.run("cmp", scratch / f"disk/{blob}.blob", path)
+    (scratch / "disk/weft-cache.index").unlink()
+    eventually(lambda: ask(first, "cache", "copies", blob)["complete"] and (scratch / "disk/weft-cache.index").exists())
+
+
+@pytest.mark.full
+def test_a_named_directory_that_is_complete_nowhere_is_no_loss(cluster: Cluster, scratch: Path) -> None:
+    _, leaving = cluster.up(2, *PATIENT, voters=1)
+    tree = make_tree(scratch, 1, MIB)
+    put(leaving, tree, "--name=tree")
+    cache(leaving, "rm", put(leaving, tree / "0"))
+    assert leaving.member.stop() == 0 and "are lost" not in leaving.member.stderr
+
+
+def test_a_small_blob_runs_while_nothing_can_be_evicted(host: Host, scratch: Path) -> None:
+    serve(host)
+    small = random_file(scratch, 100)
+    blob = put(host, small)
+    cache(host, "pin", "--memory", blob, put(host, random_file(scratch, 3 * MIB)))
+    for option in "--copy", "--no-copy":
+        cache(host, "run", option, blob, "--", "cmp", "{}", small)
+
+
 def test_a_command_cannot_overwrite_a_saved_file(host: Host, scratch: Path) -> None:
     holder, tree = serve(host), make_tree(scratch, 1, 5 * MIB)
     file, directory = (put(host, path, "--pin", "--wait") for path in (tree / "0", tree))
