@@ -157,6 +157,53 @@ def test_a_file_that_is_deleted_under_the_holder_is_saved_again(host: Host, scra
     assert cache(host, "pin", "--wait", only_on_disk, check=False).returncode and holder.stop() == 0
 
 
+def test_a_file_that_comes_back_keeps_its_pin(host: Host, scratch: Path) -> None:
+    holder, path = serve(host), random_file(scratch, 5 * MIB)
+    blob = put(host, path, "--pin", "--wait")
+    for restore in "mv", "ln", "cp":
+        (scratch / f"disk/{blob}.blob").rename(scratch / "away")
+        eventually(lambda: state(host, blob) == {"pinned", "damaged"})
+        host.run(restore, scratch / "away", scratch / f"disk/{blob}.blob")
+        (scratch / "away").unlink(missing_ok=True)
+        eventually(lambda: state(host, blob) == {"pinned", "on_disk"})
+    assert holder.stop() == 0
+    serve(host)
+    assert_gets(host, blob, path)  # which leaves the file open
+    (scratch / f"disk/{blob}.blob").unlink()
+    eventually(lambda: "damaged" in state(host, blob))
+    (scratch / f"disk/{blob}.blob").write_bytes(bytes(5 * MIB))
+    eventually(lambda: counter(host, "blobs") == 0)
+
+
+@pytest.mark.full
+def test_a_deleted_index_is_noticed_after_an_overflow_of_events(host: Host, scratch: Path) -> None:
+    holder, path = serve(host), random_file(scratch, MIB)
+    blob = put(host, path, "--pin", "--wait")
+    os.kill(holder.pid, signal.SIGSTOP)
+    for _ in range(int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())):
+        (scratch / "disk/other").touch()
+        (scratch / "disk/other").unlink()
+    (scratch / "disk/weft-cache.index").unlink()
+    os.kill(holder.pid, signal.SIGCONT)
+    eventually((scratch / "disk/weft-cache.index").exists)
+    assert holder.stop() == 0
+    serve(host)
+    assert_gets(host, blob, path)
+
+
+def test_a_deleted_file_is_noticed_without_inotify(host: Host, scratch: Path) -> None:
+    script = 'echo 0 >/proc/sys/user/max_inotify_instances && exec weft cache serve --budget=4MiB --dir "$0"'
+    holder, path = host.start("unshare", "-Ur", "sh", "-c", script, scratch / "disk"), random_file(scratch, 3 * MIB)
+    holder.expect("ready")
+    blob = put(host, path, "--pin", "--wait")
+    (scratch / f"disk/{blob}.blob").unlink()
+    cache(host, "pin", "--wait", blob)
+    (scratch / f"disk/{blob}.blob").unlink()
+    put(host, random_file(scratch, 2 * MIB))  # which would evict the only copy
+    assert_gets(host, blob, path)
+    assert holder.stop() == 0 and "cannot watch" in holder.stderr
+
+
 @pytest.mark.full
 def test_copies_do_not_count_a_file_that_is_deleted_on_another_host(cluster: Cluster, scratch: Path) -> None:
     first, _ = cluster.up(2, *PATIENT, voters=1,

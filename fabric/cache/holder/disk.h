@@ -234,6 +234,8 @@ void weft__blob_repair(struct cache_blob *blob, struct cache_file *file, uint64_
 /* disk_watch.c */
 void weft__disk_watch_start(struct cache_disk *disk);
 void weft__disk_watch_stop(struct cache_disk *disk);
+/* Without inotify, looks for a saved blob's file. If that is lost, the blob is saved again or counts as damaged. */
+void weft__blob_check_unwatched(struct cache_blob *blob);
 
 /* lost_pins.c */
 /* Logs a dropped plain pin, and raises the problem. During the load, that is left to one weft__lost_pins_publish. */

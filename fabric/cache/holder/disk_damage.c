@@ -32,13 +32,13 @@ static void save_again(struct cache_blob *blob)
 	weft__disk_changed(blob, false);
 }
 
-/* Outside a cluster nothing can be fetched, so only a directory or a read error that may pass is a reason to keep the blob. */
+/* Outside a cluster nothing can be fetched, so only a directory or a failure that may pass is a reason to keep the blob. */
 static bool awaits_repair(const struct cache_blob *blob, int status)
 {
 	for (unsigned int i = 0; i < blob->owner_count; i++)
 		if (blob->owners[i].indirect_pins)
 			return true;
-	return blob->pins && (blob->file->holder->disk->is_member || status == -WEFT_EIO);
+	return blob->pins && (blob->file->holder->disk->is_member || status != -WEFT_EPROTO);
 }
 
 static void drop_plain_pins(struct cache_blob *blob)

@@ -157,8 +157,12 @@ static void on_read(struct pool_job *job, int status)
 
 static void start_reading(struct blob_load *load)
 {
+	const struct cache_blob *blob = blob_of(load);
+	bool may_be_replaced = blob && blob->integrity == BLOB_DAMAGED && blob->file->is_named;
+
 	load->state = LOAD_READING;
-	load->scan = (struct disk_scan){.fd = load->source->is_on_disk ? load->source->file->fd : -1,
+	load->scan = (struct disk_scan){.fd = load->source->is_on_disk && !may_be_replaced ? load->source->file->fd
+											   : -1,
 					.move_fd = -1,
 					.size_bytes = load->source->size_bytes,
 					.part_bytes = load->memory ? CACHE_HASH_LANES * WEFT_BLOB_CHUNK_BYTES
@@ -243,7 +247,7 @@ static int open_for_clients(struct blob_load *load, struct cache_file *file)
 	struct weft_cache_holder *holder = file->holder;
 
 	file->modified = load->modified;
-	if (!load->owns_fd)
+	if (!load->owns_fd || file->fd >= 0)
 		return 0;
 	/* A get uses an open file as it is, and would not bring the blob into memory. */
 	if (load->mode != LOAD_FOR_CLIENT && file->size_bytes <= holder->stats.share_bytes)

@@ -13,25 +13,52 @@
 #include <weft/log.h>
 #include <weft/os.h>
 
-#define EVENTS (IN_DELETE | IN_MOVED_FROM | IN_MODIFY | IN_EXCL_UNLINK)
+#define ARRIVALS (IN_CREATE | IN_MOVED_TO)
+#define EVENTS (IN_DELETE | IN_MOVED_FROM | IN_MODIFY | ARRIVALS | IN_EXCL_UNLINK)
 
-/* The holder does not change the file of a saved pin, so its own events almost never lead to the stat. */
-static void check_file(struct cache_disk *disk, struct cache_blob *blob)
+static bool is_file_lost(const struct cache_disk *disk, const struct cache_blob *blob)
 {
 	char name[DISK_NAME_BYTES];
 	struct stat info;
 
-	if (!blob || !blob->pins || blob->disk_state != BLOB_WRITTEN || blob->integrity == BLOB_DAMAGED)
+	if (fstatat(disk->fd, disk_blob_name(&blob->id, name), &info, 0) < 0)
+		return errno == ENOENT;
+	return (uint64_t)info.st_size != blob->size_bytes;
+}
+
+/* A file may come back, as during a restore. So its blob keeps the pins, and is verified when the file has its size again. */
+static void check_file(struct cache_disk *disk, struct cache_blob *blob)
+{
+	if (!blob->pins || blob->disk_state != BLOB_WRITTEN)
 		return;
-	if (fstatat(disk->fd, disk_blob_name(&blob->id, name), &info, 0) < 0
-		    ? errno != ENOENT
-		    : (uint64_t)info.st_size == blob->size_bytes)
-		return;
-	blob->load = NULL; /* abandons a load, which may have opened the file before */
-	weft__blob_report_damage(blob, weft__disk_damaged());
-	weft__holder_wake(disk->holder);
-	if (disk->holder->remote)
-		disk->holder->remote->resume(disk->holder->remote_user);
+	if (blob->integrity == BLOB_DAMAGED) {
+		blob->load = NULL;
+		blob->load_status = is_file_lost(disk, blob) ? 0 : -WEFT_EIO; /* see retry_failed_read */
+		blob->loaded_at = 0;
+		weft__disk_schedule(disk);
+	} else if (is_file_lost(disk, blob)) {
+		blob->load = NULL; /* abandons a load, which may have opened the file before */
+		weft__blob_report_damage(blob, weft_set_error(WEFT_ENOENT, "its file was deleted, moved or resized"));
+		weft__holder_wake(disk->holder);
+		if (disk->holder->remote)
+			disk->holder->remote->resume(disk->holder->remote_user);
+	}
+}
+
+void weft__blob_check_unwatched(struct cache_blob *blob)
+{
+	struct cache_disk *disk = blob->file->holder->disk;
+
+	if (disk && disk->watch.fd < 0 && !blob->load)
+		check_file(disk, blob);
+}
+
+/* Nothing is durable until the next commit. That can wait, because someone may be removing the whole directory. */
+static void forget_index(struct cache_disk *disk)
+{
+	disk->committed_at = 0;
+	disk->change_count++; /* a commit that is running may have written the lost index */
+	weft__disk_retry_later(disk);
 }
 
 static void check_all_files(struct cache_disk *disk)
@@ -41,18 +68,15 @@ static void check_all_files(struct cache_disk *disk)
 	for (size_t queue = 0; queue < 2; queue++)
 		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries)
 			check_file(disk, WEFT_CONTAINER_OF(at, struct cache_blob, entry.link));
+	if (faccessat(disk->fd, DISK_INDEX, F_OK, 0) < 0)
+		forget_index(disk);
 }
 
-/* Nothing is durable until the next commit. That can wait, because someone may be removing the whole directory. */
-static void forget_index(struct cache_disk *disk)
-{
-	disk->committed_at = 0;
-	weft__disk_retry_later(disk);
-}
-
+/* The holder's own events almost never lead to a stat: they are arrivals, or concern blobs without a pin. */
 static void handle_event(struct cache_disk *disk, const struct inotify_event *event)
 {
 	char text[WEFT_BLOB_ID_TEXT_BYTES];
+	struct cache_blob *blob = NULL;
 	struct weft_blob_id id;
 
 	if (event->mask & IN_Q_OVERFLOW)
@@ -60,10 +84,12 @@ static void handle_event(struct cache_disk *disk, const struct inotify_event *ev
 	if (!event->len)
 		return;
 	snprintf(text, sizeof text, "%.64s", event->name);
-	if (strcmp(event->name, DISK_INDEX) == 0)
+	if (strcmp(event->name, DISK_INDEX) == 0 && !(event->mask & ARRIVALS))
 		forget_index(disk);
 	else if (weft_blob_id_parse(text, &id) == 0 && strcmp(event->name + strlen(text), DISK_SUFFIX) == 0)
-		check_file(disk, weft__blob_find(disk->holder, &id));
+		blob = weft__blob_find(disk->holder, &id);
+	if (blob && (!(event->mask & ARRIVALS) || blob->integrity == BLOB_DAMAGED))
+		check_file(disk, blob);
 }
 
 static void on_events(struct weft_fd_watch *watch, uint32_t events, void *disk)

@@ -196,11 +196,12 @@ static int evict(struct weft_cache_holder *holder, const struct cache_task *task
 		if (!victim)
 			return full(&demand);
 		blob = WEFT_CONTAINER_OF(victim, struct cache_blob, entry);
+		weft__blob_check_unwatched(blob);
 		if (!weft_list_empty(&blob->holds))
 			weft__blob_recall(blob, false);
 		else if (!blob->pins)
 			weft__blob_remove(blob, true);
-		else if (weft__blob_unload(blob) < 0)
+		else if (weft__blob_can_unload(blob) && weft__blob_unload(blob) < 0)
 			return -WEFT_ENOMEM;
 	}
 }
