@@ -180,9 +180,9 @@ def test_a_deleted_index_is_noticed_after_an_overflow_of_events(host: Host, scra
     holder, path = serve(host), random_file(scratch, MIB)
     blob = put(host, path, "--pin", "--wait")
     os.kill(holder.pid, signal.SIGSTOP)
-    for _ in range(int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())):
-        (scratch / "disk/other").touch()
-        (scratch / "disk/other").unlink()
+    (scratch / "disk/0").touch()
+    for number in range(int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())):
+        (scratch / f"disk/{number}").rename(scratch / f"disk/{number + 1}")
     (scratch / "disk/weft-cache.index").unlink()
     os.kill(holder.pid, signal.SIGCONT)
     eventually((scratch / "disk/weft-cache.index").exists)
