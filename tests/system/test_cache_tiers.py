@@ -140,6 +140,101 @@ def test_a_put_repairs_a_damaged_part_and_the_others_stay_readable(host: Host, s
     assert holder.stop() == 0
 
 
+def test_a_file_that_is_deleted_under_the_holder_is_saved_again(host: Host, scratch: Path) -> None:
+    holder, large, small = serve(host), random_file(scratch, 5 * MIB), random_file(scratch, 3 * MIB)
+    only_on_disk, in_memory = (put(host, path, "--pin", "--wait") for path in (large, small))
+    files = [scratch / f"disk/{blob}.blob" for blob in (only_on_disk, in_memory)]
+    files[0].unlink()
+    put(host, large, "--pin", "--wait")
+    host.run("cmp", files[0], large)
+    files[1].unlink()
+    cache(host, "pin", "--wait", in_memory)
+    host.run("cmp", files[1], small)
+    files[1].unlink()
+    put(host, random_file(scratch, 4 * MIB))  # which would evict the only copy
+    assert_gets(host, in_memory, small)
+    files[0].unlink()
+    assert cache(host, "pin", "--wait", only_on_disk, check=False).returncode and holder.stop() == 0
+
+
+def test_a_file_that_comes_back_keeps_its_pin(host: Host, scratch: Path) -> None:
+    holder, path = serve(host), random_file(scratch, 5 * MIB)
+    blob = put(host, path, "--pin", "--wait")
+    for restore in "mv", "ln", "cp":
+        (scratch / f"disk/{blob}.blob").rename(scratch / "away")
+        eventually(lambda: state(host, blob) == {"pinned", "damaged"})
+        host.run(restore, scratch / "away", scratch / f"disk/{blob}.blob")
+        (scratch / "away").unlink(missing_ok=True)
+        eventually(lambda: state(host, blob) == {"pinned", "on_disk"})
+    assert holder.stop() == 0
+    serve(host)
+    assert_gets(host, blob, path)  # which leaves the file open
+    (scratch / f"disk/{blob}.blob").unlink()
+    eventually(lambda: "damaged" in state(host, blob))
+    (scratch / f"disk/{blob}.blob").write_bytes(bytes(5 * MIB))
+    eventually(lambda: counter(host, "blobs") == 0)
+
+
+@pytest.mark.full
+def test_a_deleted_index_is_noticed_after_an_overflow_of_events(host: Host, scratch: Path) -> None:
+    holder, path = serve(host), random_file(scratch, MIB)
+    blob = put(host, path, "--pin", "--wait")
+    os.kill(holder.pid, signal.SIGSTOP)
+    (scratch / "disk/0").touch()
+    for number in range(int(Path("/proc/sys/fs/inotify/max_queued_events").read_text())):
+        (scratch / f"disk/{number}").rename(scratch / f"disk/{number + 1}")
+    (scratch / "disk/weft-cache.index").unlink()
+    os.kill(holder.pid, signal.SIGCONT)
+    eventually((scratch / "disk/weft-cache.index").exists)
+    assert holder.stop() == 0
+    serve(host)
+    assert_gets(host, blob, path)
+
+
+def test_a_deleted_file_is_noticed_without_inotify(host: Host, scratch: Path) -> None:
+    script = 'echo 0 >/proc/sys/user/max_inotify_instances && exec weft cache serve --budget=4MiB --dir "$0"'
+    holder, path = host.start("unshare", "-Ur", "sh", "-c", script, scratch / "disk"), random_file(scratch, 3 * MIB)
+    holder.expect("ready")
+    blob = put(host, path, "--pin", "--wait")
+    (scratch / f"disk/{blob}.blob").unlink()
+    cache(host, "pin", "--wait", blob)
+    (scratch / f"disk/{blob}.blob").unlink()
+    put(host, random_file(scratch, 2 * MIB))  # which would evict the only copy
+    assert_gets(host, blob, path)
+    assert holder.stop() == 0 and "cannot watch" in holder.stderr
+
+
+@pytest.mark.full
+def test_copies_do_not_count_a_file_that_is_deleted_on_another_host(cluster: Cluster, scratch: Path) -> None:
+    first, _ = cluster.up(2, *PATIENT, voters=1,
+                          host_options={"h2": ["--cache-dir", scratch / "disk", "--cache-budget=4MiB"]})
+    for path in random_file(scratch, MIB), random_file(scratch, 5 * MIB):
+        blob = put(first, path, "--copies=2", "--wait")
+        (scratch / f"disk/{blob}.blob").unlink()
+        cache(first, "pin", blob, "--copies=2", "--wait")
+        first.run("cmp", scratch / f"disk/{blob}.blob", path)
+    (scratch / "disk/weft-cache.index").unlink()
+    eventually(lambda: ask(first, "cache", "copies", blob)["complete"] and (scratch / "disk/weft-cache.index").exists())
+
+
+@pytest.mark.full
+def test_a_named_directory_that_is_complete_nowhere_is_no_loss(cluster: Cluster, scratch: Path) -> None:
+    _, leaving = cluster.up(2, *PATIENT, voters=1)
+    tree = make_tree(scratch, 1, MIB)
+    put(leaving, tree, "--name=tree")
+    cache(leaving, "rm", put(leaving, tree / "0"))
+    assert leaving.member.stop() == 0 and "are lost" not in leaving.member.stderr
+
+
+def test_a_small_blob_runs_while_nothing_can_be_evicted(host: Host, scratch: Path) -> None:
+    serve(host)
+    small = random_file(scratch, 100)
+    blob = put(host, small)
+    cache(host, "pin", "--memory", blob, put(host, random_file(scratch, 3 * MIB)))
+    for option in "--copy", "--no-copy":
+        cache(host, "run", option, blob, "--", "cmp", "{}", small)
+
+
 def test_a_command_cannot_overwrite_a_saved_file(host: Host, scratch: Path) -> None:
     holder, tree = serve(host), make_tree(scratch, 1, 5 * MIB)
     file, directory = (put(host, path, "--pin", "--wait") for path in (tree / "0", tree))

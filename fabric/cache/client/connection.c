@@ -221,7 +221,7 @@ bool weft__client_receive(struct weft_cache *cache)
 		return len == -WEFT_EAGAIN;
 	call = header.type == CACHE_RECALL ? NULL : weft__client_find_call(cache, header.tag);
 	if (call && !call->replied) {
-		weft__client_deliver(call, &header, text, (size_t)len, fd);
+		weft__client_deliver(cache, call, &header, text, (size_t)len, fd);
 		return true;
 	}
 	if (fd >= 0)
@@ -260,7 +260,7 @@ static void *run_thread(void *argument)
 
 		if (fd >= 0 && flush_backlog(cache))
 			weft__table_offer(cache);
-		wanted = POLLIN | (cache->blocked ? POLLOUT : 0);
+		wanted = (weft__client_is_throttled(cache) ? 0 : POLLIN) | (cache->blocked ? POLLOUT : 0);
 		pthread_mutex_unlock(&cache->lock);
 		if (fd >= 0)
 			events = wait_for(cache, fd, wanted, -1);
@@ -287,8 +287,9 @@ void weft_cache_opts_init(struct weft_cache_opts *opts, size_t size)
 
 static void init(struct weft_cache *cache)
 {
-	struct weft_list *lists[] = {&cache->calls,   &cache->backlog, &cache->held,  &cache->unoffered,
-				     &cache->offered, &cache->retired, &cache->spare, &cache->slabs};
+	struct weft_list *lists[] = {&cache->calls,     &cache->backlog, &cache->held,
+				     &cache->unoffered, &cache->offered, &cache->retired,
+				     &cache->spare,     &cache->slabs,   &cache->retained};
 	struct rlimit descriptors = {1024, 1024};
 
 	for (size_t i = 0; i < sizeof lists / sizeof(struct weft_list *); i++)
@@ -298,15 +299,18 @@ static void init(struct weft_cache *cache)
 	cache->pid = getpid();
 	cache->fd = cache->wake_fd = -1;
 	pthread_mutex_init(&cache->lock, NULL);
+	pthread_cond_init(&cache->slot_freed, NULL);
 }
 
 static void destroy(struct weft_cache *cache)
 {
 	disconnect(cache);
+	weft__retention_end(cache, NULL);
 	weft__table_fini(cache);
 	if (cache->wake_fd >= 0)
 		close(cache->wake_fd);
 	weft__rendezvous_fini(&cache->rendezvous);
+	pthread_cond_destroy(&cache->slot_freed);
 	pthread_mutex_destroy(&cache->lock);
 	free(cache);
 }

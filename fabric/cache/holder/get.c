@@ -9,6 +9,7 @@
 #define SYNC_POLL_NS UINT64_C(2000000)
 #define MAJORITY_WAIT_NS UINT64_C(30000000000)
 #define PROGRESS_NS UINT64_C(50000000)
+#define LIGHT_CLIENT_REQUESTS 16
 
 static int ask_remote(struct cache_request *request, void (*ask)(void *user, struct cache_remote_request *request))
 {
@@ -23,6 +24,7 @@ static int ask_remote(struct cache_request *request, void (*ask)(void *user, str
 							.copies = request->remote.copies,
 							.is_part = request->header.flags & CACHE_F_PART,
 							.with_parts = request->header.flags & CACHE_F_DIRECTORY};
+	request->remote.is_from_light_client = request->client->request_count <= LIGHT_CLIENT_REQUESTS;
 	ask(request->holder->remote_user, &request->remote);
 	return CACHE_PENDING;
 }
@@ -276,6 +278,13 @@ static int verify_now(struct cache_blob *blob, void *task)
 		       : 0;
 }
 
+static int check_unwatched(struct cache_blob *blob, void *user)
+{
+	(void)user;
+	weft__blob_check_unwatched(blob);
+	return 0;
+}
+
 int weft__handle_sync(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
@@ -288,6 +297,9 @@ int weft__handle_sync(struct cache_request *request)
 		return -WEFT_ENOENT;
 	if (!blob->pins)
 		return weft_set_error(WEFT_EINVAL, "the blob is not pinned on this host, so it is not saved");
+	if (!request->step)
+		weft__blob_visit(blob, check_unwatched, NULL);
+	request->step = 1;
 	if (weft__blob_visit(blob, verify_now, &request->task) == -WEFT_EAGAIN)
 		return -WEFT_EAGAIN;
 	durability = weft__holder_durability(holder, &blob->id);
