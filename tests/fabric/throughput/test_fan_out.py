@@ -32,9 +32,10 @@ def test_the_slowest_host_gets_most_of_its_link(hosts, size, mtu, warm_up_us, sp
     assert probe("none", hosts, size, warm_up_us, span_us, mtu)["gbits"] >= 75
 
 
-@pytest.mark.parametrize("fault, size, warm_up_us", [full("idle", 16 * KIB, 2000), ("slow", 4 * KIB, 60000),
-                                                     full("slow", 16 * KIB, 60000), full("slow", MIB, 150000)])
+@pytest.mark.parametrize("fault, size, warm_up_us", [full("idle", 16 * KIB, 2000), ("slow", 4 * KIB, 75000),
+                                                     full("slow", 16 * KIB, 75000), full("slow", MIB, 150000)])
 def test_a_slow_host_that_does_not_block_slows_nobody(fault, size, warm_up_us):
+    """The warm-up covers the three probes that find the slow host. Their time depends on its place in the trees."""
     assert probe(fault, 4, size, warm_up_us, 4000)["gbits"] >= 80
 
 
