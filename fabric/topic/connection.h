@@ -69,6 +69,12 @@ void weft__topic_startup_timed_out(struct weft_timer *timer, void *user);
 void weft__topic_discovery_probe(struct weft_timer *timer, void *user);
 bool weft__topic_discovery_holds(const struct topic_core *core, const struct topic_stream *stream);
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream);
+/*
+ * Interest takes the sockets, and messages can overtake it on the channel. So a session announces its subscriptions before it
+ * publishes, and reads the other sessions' sockets before it opens a publisher. The latter uses the endpoint's input buffer.
+ */
+void weft__topic_announce_now(struct topic_endpoint *endpoint);
+void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint);
 
 /* ---- will.c ---- */
 

@@ -4,6 +4,11 @@
  */
 #include "topic/connection.h"
 
+#include <poll.h>
+
+#define POLLED_MAX 64u
+#define FRAMES_MAX 1024u /* more than a socket holds */
+
 static void update_discovering(struct topic_endpoint *endpoint)
 {
 	weft__topic_set_discovering(topic_endpoint_core(endpoint),
@@ -178,4 +183,46 @@ void weft__topic_discovery_note(struct connection *first)
 		WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
 			if (CONNECTION(at)->first == first)
 				weft__topic_discovered(CONNECTION(at));
+}
+
+void weft__topic_announce_now(struct topic_endpoint *endpoint)
+{
+	weft__topic_interest_poll(topic_endpoint_core(endpoint));
+	endpoint->core.is_interest_stale = true; /* the next poll writes the snapshot */
+}
+
+/* It leaves a hang-up to the worker. */
+static void read_socket(struct connection *connection)
+{
+	struct topic_endpoint *endpoint = connection->endpoint;
+
+	for (unsigned int i = 0; i < FRAMES_MAX; i++) {
+		ssize_t len = weft__topic_domain_read(connection->watch.fd, endpoint->input, sizeof endpoint->input);
+
+		if (len <= 0)
+			return;
+		weft__topic_local_receive(connection->first, endpoint->input, (size_t)len);
+		weft__topic_discovery_note(connection->first);
+	}
+}
+
+void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint)
+{
+	for (struct weft_list *at = endpoint->connections.next; at != &endpoint->connections;) {
+		struct connection *polled[POLLED_MAX];
+		struct pollfd fds[POLLED_MAX];
+		unsigned int count = 0;
+
+		for (; at != &endpoint->connections && count < POLLED_MAX; at = at->next) {
+			if (!CONNECTION(at)->first || topic_is_bridge(&CONNECTION(at)->peer))
+				continue;
+			polled[count] = CONNECTION(at);
+			fds[count++] = (struct pollfd){.fd = CONNECTION(at)->watch.fd, .events = POLLIN};
+		}
+		if (!count || poll(fds, count, 0) <= 0)
+			continue;
+		for (unsigned int i = 0; i < count; i++)
+			if (fds[i].revents == POLLIN)
+				read_socket(polled[i]);
+	}
 }

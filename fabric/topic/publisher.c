@@ -30,6 +30,7 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
 	weft_worker_renew_now(topics->endpoint.worker);
 	weft__topic_recordings_load(&topics->endpoint);
+	weft__topic_discovery_catch_up(&topics->endpoint);
 	rc = weft__topic_publisher_open(topic_endpoint_core(&topics->endpoint), topic, &publisher->stream);
 	if (rc < 0) {
 		free(publisher);
@@ -291,6 +292,8 @@ static inline int append(struct weft_publisher *publisher, const void *data, siz
 {
 	int rc;
 
+	if (WEFT_UNLIKELY(publisher->topics->endpoint.core.is_interest_stale))
+		weft__topic_announce_now(&publisher->topics->endpoint);
 	if (WEFT_UNLIKELY(publisher->stream->next == 1))
 		weft__topic_wills_send(&publisher->topics->endpoint, publisher->stream);
 	if (weft__trace_is_on() && !weft__trace_skip())

@@ -49,6 +49,7 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 			   struct weft_subscriber **out)
 {
 	const char *labels[] = {weft_node_name(topics->endpoint.node), pattern, NULL};
+	bool is_first_of_turn = !topics->endpoint.core.is_interest_stale;
 	struct weft_subscriber *subscriber;
 
 	if (topics->subscriber_count == SUBSCRIBERS_MAX)
@@ -81,6 +82,8 @@ static int subscriber_open(struct weft_topics *topics, const char *pattern, cons
 	topics->subscriber_count++;
 	if (topics->own_node)
 		(void)weft__topic_wait(topics, ANNOUNCE_NS, is_announced, &topics->endpoint);
+	else if (is_first_of_turn) /* further ones share a frame */
+		weft__topic_announce_now(&topics->endpoint);
 	*out = subscriber;
 	return 0;
 }

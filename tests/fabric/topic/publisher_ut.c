@@ -134,12 +134,51 @@ static void manual_acknowledgement_is_not_needed_for_history_that_is_gone(void)
 	close_sessions();
 }
 
+/* A reply is published from a callback, so no turn lies between the request and the reply's close. */
+static void reply(const struct weft_topic_message *request, void *user)
+{
+	struct weft_publisher *replying;
+
+	(void)user;
+	OK(weft_publisher_open(sessions[1], request->data, NULL, &replying));
+	OK(weft_publish(replying, "reply", 5));
+	OK(weft_publisher_close(&replying));
+}
+
+static void a_request_does_not_overtake_the_subscription_for_its_reply(void)
+{
+	const struct weft_topic_message *message;
+	struct weft_subscriber *unrelated, *inbox;
+	struct weft_subscriber_opts opts;
+	char topic[32];
+
+	open_sessions();
+	weft_subscriber_close(&subscriber);
+	weft_subscriber_opts_init(&opts, sizeof opts);
+	opts.on_message = reply;
+	OK(weft_subscriber_open(sessions[1], "request", &opts, &subscriber));
+	OK(weft_publisher_open(sessions[0], "request", NULL, &publisher));
+	UNTIL(weft_publisher_subscribers(publisher) == 1);
+	for (unsigned int i = 0; i < TOPICS; i++) {
+		(void)snprintf(topic, sizeof topic, "unrelated.%u", i);
+		OK(weft_subscriber_open(sessions[0], topic, NULL, &unrelated));
+		(void)snprintf(topic, sizeof topic, "inbox.%u", i);
+		OK(weft_subscriber_open(sessions[0], topic, NULL, &inbox));
+		OK(weft_publish(publisher, topic, strlen(topic) + 1));
+		weft_worker_poll(weft_node_worker(nodes[1], 0));
+		UNTIL(weft_subscriber_next(inbox, 0, &message) == 0);
+		CU_ASSERT(!message->missed && message->sequence == 1);
+	}
+	close_sessions();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(each_topic_keeps_its_order_and_closing_covers_all),
 		SUITE_CASE(a_full_topic_holds_up_flushing_but_no_other_topic),
 		SUITE_CASE(manual_acknowledgement_is_not_needed_for_history_that_is_gone),
+		SUITE_CASE(a_request_does_not_overtake_the_subscription_for_its_reply),
 	};
 
 	return suite_main("topic publishers", cases, SUITE_COUNT(cases), argc, argv);
