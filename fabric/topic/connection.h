@@ -29,7 +29,7 @@ struct connection {
 	struct {
 		unsigned int sent, kept; /* since they were last revoked: ours, and the session's */
 		struct topic_will *first;
-		bool is_for_all;
+		uint64_t sent_filter, kept_filter; /* of the wills for all publishers; 0: there is none */
 	} wills;
 	char name[2 * WEFT_NAME_MAX + 2];
 };

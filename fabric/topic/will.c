@@ -4,7 +4,8 @@
  * message it leaves the stream's offer in the sockets of the peers that have not answered one. A peer only keeps a will. If the session
  * ends without revoking it, the peer receives it as an offer, and reports the stream as lost.
  *
- * All wills are revoked together, once no stream needs one. Beyond WILLS_MAX, one will stands for all publishers.
+ * All wills are revoked together, once no stream needs one. Beyond WILLS_MAX, one will stands for all publishers
+ * whose topics are in its loss filter.
  */
 #include "topic/connection.h"
 #include "topic/loss.h"
@@ -30,17 +31,25 @@ static bool send_frame(struct connection *connection, const void *frame, size_t 
 	return connection->peer.transport->send_control(&connection->peer, frame, len_bytes) == 0;
 }
 
-static bool send_kind(struct connection *connection, enum will_kind kind)
+/* The filter takes the place of the id. */
+static bool send_kind(struct connection *connection, enum will_kind kind, uint64_t filter)
 {
-	struct weft__encoder out = topic_frame(&connection->endpoint->core, TOPIC_WILL, 0, kind);
+	struct weft__encoder out = topic_frame(&connection->endpoint->core, TOPIC_WILL, filter, kind);
 
 	return send_frame(connection, out.buffer, out.len_bytes);
 }
 
-static void send_will_for_all(struct connection *connection)
+/* The socket of a stopped peer may soon have no room for a wider filter, so the peer gets the widest while there is some. */
+static void send_will_for_all(struct connection *connection, uint64_t filter)
 {
-	if (connection->wills.sent <= WILLS_MAX && send_kind(connection, WILL_ALL))
-		connection->wills.sent = WILLS_MAX + 1;
+	if (!(filter & ~connection->wills.sent_filter))
+		return;
+	if (weft__topic_socket_is_half_full(connection))
+		filter = TOPIC_LOSS_ANY;
+	if (!send_kind(connection, WILL_ALL, filter))
+		return;
+	connection->wills.sent = WILLS_MAX + 1;
+	connection->wills.sent_filter |= filter;
 }
 
 static void send_will(struct connection *connection, struct topic_stream *stream)
@@ -52,7 +61,7 @@ static void send_will(struct connection *connection, struct topic_stream *stream
 	if (connection->wills.sent < WILLS_MAX && send_frame(connection, core->frame, len_bytes))
 		connection->wills.sent++;
 	else
-		send_will_for_all(connection);
+		send_will_for_all(connection, weft__topic_loss_filter(stream->topic));
 }
 
 static bool needs_will(const struct connection *connection, const struct topic_stream *stream)
@@ -91,11 +100,12 @@ static bool is_announced(const struct topic_endpoint *endpoint, const struct top
 /* The socket of a stopped peer may soon have no room for a will or a notice, so the peer gets the will for all while there is some. */
 static void revoke_wills(struct connection *connection)
 {
-	if (connection->peer.loss.is_due ||
-	    (!connection->endpoint->is_closing && weft__topic_socket_is_half_full(connection)))
-		send_will_for_all(connection);
-	else if (send_kind(connection, WILL_REVOKE))
-		connection->wills.sent = 0;
+	if (connection->peer.loss.is_due)
+		send_will_for_all(connection, connection->peer.loss.notice.filter);
+	else if (!connection->endpoint->is_closing && weft__topic_socket_is_half_full(connection))
+		send_will_for_all(connection, TOPIC_LOSS_ANY);
+	else if (send_kind(connection, WILL_REVOKE, 0))
+		connection->wills.sent_filter = connection->wills.sent = 0;
 }
 
 static bool needs_any_will(const struct connection *connection)
@@ -132,7 +142,7 @@ void weft__topic_wills_free(struct connection *connection)
 		free(will);
 	}
 	connection->wills.kept = 0;
-	connection->wills.is_for_all = false;
+	connection->wills.kept_filter = 0;
 }
 
 void weft__topic_will_receive(struct connection *connection, const void *frame, size_t len_bytes)
@@ -148,7 +158,7 @@ void weft__topic_will_receive(struct connection *connection, const void *frame, 
 	if (header.sequence == WILL_OFFER && connection->wills.kept < 2 * WILLS_MAX && len_bytes <= WILL_MAX_BYTES)
 		will = malloc(sizeof *will + len_bytes);
 	if (!will) {
-		connection->wills.is_for_all = true;
+		connection->wills.kept_filter |= header.sequence == WILL_ALL ? header.id : TOPIC_LOSS_ANY;
 		return;
 	}
 	*will = (struct topic_will){connection->wills.first, len_bytes};
@@ -168,7 +178,7 @@ void weft__topic_wills_execute(struct connection *connection)
 		if (!weft__topic_stream_find(core, id) && !weft__topic_tombstone_find(core, id))
 			weft__topic_local_receive(connection, will->offer, will->len_bytes);
 	}
-	if (connection->wills.is_for_all)
-		weft__topic_loss_report(core, &connection->peer, 0, TOPIC_LOSS_ANY);
+	if (connection->wills.kept_filter)
+		weft__topic_loss_report(core, &connection->peer, 0, connection->wills.kept_filter);
 	weft__topic_wills_free(connection);
 }

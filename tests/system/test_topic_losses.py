@@ -26,7 +26,8 @@ def markers(host):
 
 def check_exit(publishing, subscribing, program):
     first, last = (subscribe(subscribing, f"many.{number}", "--json") for number in (0, WILLS_MAX))
-    for topic in "many.0", f"many.{WILLS_MAX}":
+    bystander = subscribe(subscribing, "other", "--json")
+    for topic in "many.0", f"many.{WILLS_MAX}", "other":
         publishing.run("weft", "pub", "--wait", 1, topic, input="closes\n")
     publishing.run(program("many_topics"), "close", WILLS_MAX + 1)
     publishing.run(program("many_topics"), "exit", 1)
@@ -37,6 +38,9 @@ def check_exit(publishing, subscribing, program):
     assert not reports(last)
     publishing.run(program("many_topics"), "exit", WILLS_MAX + 1)
     assert eventually(lambda: reports(last), "the notice") == [{"topic": f"many.{WILLS_MAX}", **NOTICE}]
+    publishing.run("weft", "pub", "other", input="later\n")
+    bystander.expect("later")
+    assert not reports(bystander)
 
 
 def test_a_publisher_that_exits_before_its_first_offer_is_reported(host, program):

@@ -25,6 +25,8 @@ weft_unit_test(receipts_ut fabric SOURCES protocol_net.c protocol_world.c LABELS
 target_include_directories(receipts_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(reopen_ut fabric LABELS threaded)
 target_include_directories(reopen_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(will_ut fabric LABELS threaded)
+target_include_directories(will_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(tree_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
 target_include_directories(tree_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(bottleneck_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
