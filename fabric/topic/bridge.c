@@ -436,6 +436,8 @@ void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready
 
 	if (!is_ready && !core->is_starting)
 		core->startup_deadline_ns = topic_after(weft_worker_renew_now(core->worker), core->grace_ns);
+	if (is_ready && core->is_starting)
+		weft__topic_unsent_load(&bridge->endpoint);
 	core->is_starting = !is_ready;
 	core->is_interest_due = true;
 	save_recordings(&bridge->endpoint);

@@ -38,6 +38,7 @@ struct topic_host {
 	bool is_added;     /* the protocol knows the peer */
 	bool repairs_acks; /* it asks again when a relayed acknowledgement arrives after a direct one */
 	bool is_expired;   /* from the member table; after its grace time it is freed, unless it has subscribers */
+	bool has_left;     /* as the member table last said */
 	enum topic_reach reach;
 	char name[WEFT_NAME_MAX + 1], addresses[TOPIC_ADDRESSES_BYTES];
 

@@ -3,6 +3,7 @@
  * The other members, as peers of the protocol.
  */
 #include "topic/bridge.h"
+#include "topic/loss.h"
 
 #include <stdio.h>
 #include <weft/hash.h>
@@ -93,6 +94,8 @@ void weft__topic_host_gone(struct topic_peer *peer)
 
 	if (!host->is_expired || topic_is_expired(peer))
 		return;
+	if (host->is_added)
+		weft__topic_loss_on_expiry(&host->table->endpoint->core, peer, host->has_left);
 	if (host->is_added && !weft_list_empty(&peer->interests))
 		weft__topic_peer_retain(&host->table->endpoint->core, peer);
 	else
@@ -108,6 +111,7 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 	if (!host)
 		return;
 	host->is_expired = member->reason == WEFT_OVERLAY_EXPIRED;
+	host->has_left = member->state == WEFT_OVERLAY_LEFT;
 	if (host->is_expired && (!host->is_added || topic_is_gone(&host->peer))) {
 		weft__topic_host_gone(&host->peer);
 		limit_expired(core);

@@ -2,7 +2,7 @@
 /*
  * The patterns that peers and subscriptions want.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -60,6 +60,7 @@ static struct topic_interest *find_or_add(struct topic_core *core, struct topic_
 		return NULL;
 	}
 	interest->peer = peer;
+	weft__topic_loss_on_pattern(peer, pattern);
 	weft_list_push_back(&peer->interests, &interest->in_peer);
 	weft__topic_interest_link(core, interest, node);
 	return interest;

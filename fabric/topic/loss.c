@@ -3,7 +3,8 @@
 
 #include <weft_internal/replay_topics.h>
 
-#define ATTEMPTS_MAX 10u /* in 200 s. A host of version 0.4.0 or older never acknowledges a notice */
+#define ATTEMPTS_MAX 10u                  /* in 200 s. A host of version 0.4.0 or older never acknowledges a notice */
+#define DETECTION_NS UINT64_C(5000000000) /* how long a host may be cut off before it counts as unreachable */
 
 enum loss_kind { LOSS_NOTICE, LOSS_ACK };
 
@@ -17,16 +18,36 @@ uint64_t weft__topic_loss_filter(const char *pattern)
 {
 	if (*pattern == '*' || *pattern == '>')
 		return TOPIC_LOSS_ANY;
-	return UINT64_C(1) << weft_siphash((const uint64_t[2]){0}, pattern, strcspn(pattern, ".")) % 64;
+	return UINT64_C(1) << weft_siphash((const uint64_t[2]){0}, pattern, strcspn(pattern, ".")) % TOPIC_FILTER_BITS;
 }
 
-static void merge(const struct topic_core *core, struct topic_notice *notice, uint64_t age_ns, uint64_t filter)
+static uint64_t filter_of(const struct topic_stream *stream)
 {
-	if (notice->is_set) {
-		age_ns = topic_min(age_ns, age_of(core, notice));
-		filter |= notice->filter;
-	}
-	*notice = (struct topic_notice){true, core->now_ns - age_ns, filter};
+	return weft__is_replay_topic(stream->topic) ? 0 : weft__topic_loss_filter(stream->topic);
+}
+
+static struct topic_notice notice_of(const struct topic_core *core, uint64_t age_ns, uint64_t filter)
+{
+	return (struct topic_notice){true, core->now_ns - age_ns, filter, WEFT_NEVER};
+}
+
+/* Of the oldest subscriptions that it concerns. */
+static uint64_t max_age_of(const struct topic_core *core, const struct topic_notice *notice)
+{
+	return topic_after(age_of(core, notice), notice->span_ns);
+}
+
+static void merge(const struct topic_core *core, struct topic_notice *notice, struct topic_notice other)
+{
+	uint64_t age_ns, max_age_ns;
+
+	if (!notice->is_set)
+		*notice = other;
+	age_ns = topic_min(age_of(core, notice), age_of(core, &other));
+	max_age_ns = topic_max(max_age_of(core, notice), max_age_of(core, &other));
+	*notice = notice_of(core, age_ns, notice->filter | other.filter);
+	if (max_age_ns != WEFT_NEVER)
+		notice->span_ns = max_age_ns - age_ns;
 }
 
 static void schedule(struct topic_core *core, struct topic_peer *peer)
@@ -40,9 +61,9 @@ static void schedule(struct topic_core *core, struct topic_peer *peer)
 }
 
 /* A host without subscribers is sent nothing, which keeps an idle cluster silent. */
-static void notify_if_interested(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter)
+static void notify_if_interested(struct topic_core *core, struct topic_peer *peer, struct topic_notice notice)
 {
-	merge(core, &peer->loss.notice, age_ns, filter);
+	merge(core, &peer->loss.notice, notice);
 	peer->loss.number++;
 	if (peer->zone != TOPIC_ZONE_HOSTS || !weft_list_empty(&peer->interests))
 		schedule(core, peer);
@@ -50,41 +71,55 @@ static void notify_if_interested(struct topic_core *core, struct topic_peer *pee
 
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter)
 {
-	notify_if_interested(core, peer, age_ns, filter);
+	notify_if_interested(core, peer, notice_of(core, age_ns, filter));
 	schedule(core, peer);
 }
 
-static void tell_subscriptions(struct topic_core *core, uint64_t age_ns, uint64_t filter)
+static void tell_subscriptions(struct topic_core *core, struct topic_notice notice)
 {
 	WEFT_LIST_FOR_EACH(at, &core->subscriptions) {
 		struct topic_subscription *subscription = TOPIC_SUBSCRIPTION(at);
+		uint64_t age_ns = core->now_ns - subscription->opened_ns;
 
 		/* Replays and recorders repair their own streams. */
-		if (core->now_ns - subscription->opened_ns < age_ns || weft__is_replay_topic(subscription->pattern) ||
-		    !(filter & weft__topic_loss_filter(subscription->pattern)))
+		if (age_ns < age_of(core, &notice) || age_ns > max_age_of(core, &notice) ||
+		    weft__is_replay_topic(subscription->pattern) ||
+		    !(notice.filter & weft__topic_loss_filter(subscription->pattern)))
 			continue;
 		subscription->is_notice_due = true;
 		topic_enlist(&core->ready, &subscription->in_ready);
 	}
 }
 
-static void forward(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter)
+static void forward(struct topic_core *core, const struct topic_peer *from, struct topic_notice notice)
 {
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (weft__topic_forwards(from->group, TOPIC_PEER(at)->group))
-			notify_if_interested(core, TOPIC_PEER(at), age_ns, filter);
-	merge(core, from->zone == TOPIC_ZONE_HOSTS ? &core->losses.for_sessions : &core->losses.for_hosts, age_ns,
-	      filter);
+			notify_if_interested(core, TOPIC_PEER(at), notice);
+	merge(core, from->zone == TOPIC_ZONE_HOSTS ? &core->losses.for_sessions : &core->losses.for_hosts, notice);
+}
+
+static void report(struct topic_core *core, const struct topic_peer *from, struct topic_notice notice)
+{
+	if (core->is_bridge && weft__topic_may_publish_any(core, from))
+		forward(core, from, notice);
+	/* Other hosts owe a session nothing from before its host was part of the cluster. */
+	else if (!core->is_bridge &&
+		 (!topic_is_bridge(from) || topic_after(core->losses.joined_ns, age_of(core, &notice)) <= core->now_ns))
+		tell_subscriptions(core, notice);
 }
 
 void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter)
 {
-	if (core->is_bridge && weft__topic_may_publish_any(core, from))
-		forward(core, from, age_ns, filter);
-	/* Other hosts owe a session nothing from before its host was part of the cluster. */
-	else if (!core->is_bridge &&
-		 (!topic_is_bridge(from) || topic_after(core->losses.joined_ns, age_ns) <= core->now_ns))
-		tell_subscriptions(core, age_ns, filter);
+	report(core, from, notice_of(core, age_ns, filter));
+}
+
+void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t filter)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
+			notify_if_interested(core, TOPIC_PEER(at), notice_of(core, age_ns, filter));
+	merge(core, &core->losses.for_hosts, notice_of(core, age_ns, filter));
 }
 
 static int send_loss(struct topic_core *core, struct topic_peer *peer, enum loss_kind kind, uint64_t id,
@@ -96,6 +131,7 @@ static int send_loss(struct topic_core *core, struct topic_peer *peer, enum loss
 	if (kind == LOSS_NOTICE) {
 		weft__encode_uint(&out, age_of(core, &peer->loss.notice), 8);
 		weft__encode_uint(&out, peer->loss.notice.filter, 8);
+		weft__encode_uint(&out, peer->loss.notice.span_ns, 8);
 	}
 	return peer->transport->send_control(peer, out.buffer, out.len_bytes);
 }
@@ -105,8 +141,10 @@ bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, 
 			      struct weft__decoder *in)
 {
 	uint64_t kind = weft__decode_uint(in, 1), age_ns = kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0;
-	uint64_t filter = kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0;
+	struct topic_notice notice = notice_of(core, age_ns, kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0);
 
+	if (in->left_bytes)
+		notice.span_ns = weft__decode_uint(in, 8);
 	if (in->failed || kind > LOSS_ACK || age_ns > INT64_MAX)
 		return false;
 	if (kind == LOSS_ACK && id == core->session_id && number == peer->loss.number)
@@ -114,14 +152,14 @@ bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, 
 	if (kind == LOSS_ACK || core->data_worker)
 		return true;
 	if (peer->loss.received != id + number)
-		weft__topic_loss_report(core, peer, age_ns, filter);
+		report(core, peer, notice);
 	peer->loss.received = id + number;
 	if (peer->zone == TOPIC_ZONE_HOSTS)
 		(void)send_loss(core, peer, LOSS_ACK, id, number); /* or the notice comes again */
 	return true;
 }
 
-uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
+static uint64_t poll_notice(struct topic_core *core, struct topic_peer *peer)
 {
 	bool is_sent;
 
@@ -135,6 +173,159 @@ uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
 	if (is_sent && (peer->zone != TOPIC_ZONE_HOSTS || ++peer->loss.attempts > ATTEMPTS_MAX))
 		peer->loss.notice.is_set = peer->loss.is_due = false;
 	return peer->loss.is_due ? peer->loss.retry_ns : WEFT_NEVER;
+}
+
+/* ---- activity reports ---- */
+
+static bool send_activity(struct topic_core *core, struct topic_peer *peer, uint64_t published, uint64_t closed)
+{
+	struct weft__encoder out = topic_frame(core, TOPIC_ACTIVITY, 0, 0);
+
+	weft__encode_uint(&out, published, 8);
+	weft__encode_uint(&out, closed, 8);
+	return peer->transport->send_control(peer, out.buffer, out.len_bytes) == 0;
+}
+
+static void report_activity(struct topic_core *core, struct topic_peer *bridge)
+{
+	uint64_t closed = bridge->loss.is_report_unacked ? 0 : bridge->loss.closed;
+
+	if (topic_is_away(bridge) || (!closed && bridge->loss.published == core->losses.published) ||
+	    !send_activity(core, bridge, core->losses.published, closed))
+		return;
+	bridge->loss.published = core->losses.published;
+	bridge->loss.closed &= ~closed;
+	bridge->loss.is_report_unacked |= closed != 0;
+}
+
+static void note_activity(struct topic_core *core, uint64_t closed)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (topic_is_bridge(TOPIC_PEER(at))) {
+			TOPIC_PEER(at)->loss.closed |= closed;
+			report_activity(core, TOPIC_PEER(at));
+		}
+}
+
+void weft__topic_loss_on_publish(struct topic_core *core, const struct topic_stream *stream)
+{
+	core->losses.published |= filter_of(stream);
+	note_activity(core, 0);
+}
+
+void weft__topic_loss_on_finish(struct topic_core *core, const struct topic_stream *stream)
+{
+	if (stream->next > 1)
+		note_activity(core, filter_of(stream));
+}
+
+static void note_closed(struct topic_core *core, uint64_t filter)
+{
+	for (; filter; filter &= filter - 1)
+		core->losses.closed_ns[__builtin_ctzll(filter)] = core->now_ns;
+}
+
+/* The bridge acknowledges with an empty report. It delays that, which limits the rate of reports. */
+bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in)
+{
+	uint64_t published = weft__decode_uint(in, 8), closed = weft__decode_uint(in, 8);
+
+	if (in->failed)
+		return false;
+	if (!core->is_bridge && topic_is_bridge(peer)) {
+		peer->loss.is_report_unacked = false;
+		report_activity(core, peer);
+	}
+	if (!core->is_bridge || !topic_is_session(peer))
+		return true;
+	if (weft__topic_may_publish_any(core, peer)) {
+		peer->loss.published |= published;
+		note_closed(core, closed);
+	}
+	if (closed) {
+		peer->loss.report_ack_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
+		core->peers_deadline_ns = topic_min(core->peers_deadline_ns, peer->loss.report_ack_ns);
+		core->deadline_ns = topic_min(core->deadline_ns, peer->loss.report_ack_ns);
+		core->is_interest_due = true; /* so that a poll follows */
+	}
+	return true;
+}
+
+void weft__topic_loss_on_remove(struct topic_core *core, const struct topic_peer *peer)
+{
+	if (topic_is_session(peer))
+		note_closed(core, peer->loss.published);
+}
+
+uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
+{
+	if (peer->loss.report_ack_ns && core->now_ns >= peer->loss.report_ack_ns)
+		peer->loss.report_ack_ns = send_activity(core, peer, 0, 0) ? 0 : core->now_ns + TOPIC_HEARTBEAT_NS;
+	return topic_min(poll_notice(core, peer), peer->loss.report_ack_ns ?: WEFT_NEVER);
+}
+
+/* ---- hosts that are out of reach ---- */
+
+void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_peer *peer)
+{
+	peer->loss.suspended_ns = core->now_ns;
+	if (peer->zone != TOPIC_ZONE_HOSTS || peer->loss.interest_state != TOPIC_INTEREST_CURRENT)
+		return;
+	/* The subscriptions that it has announced need no notice. */
+	peer->loss.current_ns = topic_max(peer->loss.current_ns, core->now_ns - topic_min(core->now_ns, DETECTION_NS));
+	peer->loss.interest_state = TOPIC_INTEREST_OUTDATED;
+}
+
+void weft__topic_loss_on_pattern(struct topic_peer *peer, const char *pattern)
+{
+	if (peer->loss.interest_state != TOPIC_INTEREST_CURRENT)
+		peer->loss.new_patterns |= weft__topic_loss_filter(pattern);
+}
+
+/* Tells the host's new subscriptions of the publishers that have ended while this bridge could not know of them. */
+static void notify_new_subscriptions(struct topic_core *core, struct topic_peer *peer)
+{
+	bool is_new_host = peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN;
+	uint64_t max_age_ns = is_new_host ? WEFT_NEVER : core->now_ns - peer->loss.current_ns;
+
+	for (uint64_t left = peer->loss.new_patterns; left; left &= left - 1) {
+		uint64_t closed_ns = core->losses.closed_ns[__builtin_ctzll(left)];
+		uint64_t age_ns = topic_max(core->now_ns - closed_ns, is_new_host ? topic_join_margin_ns(core) : 0);
+		struct topic_notice notice = notice_of(core, age_ns, left & -left);
+
+		if (!closed_ns || age_ns > max_age_ns)
+			continue;
+		notice.span_ns = is_new_host ? WEFT_NEVER : max_age_ns - age_ns;
+		notify_if_interested(core, peer, notice);
+	}
+	peer->loss.new_patterns = 0;
+}
+
+void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *peer)
+{
+	/* A restarted bridge announces its sessions' patterns as it finds them. One of them may be stopped for good. */
+	bool is_searching = peer->status.flags && !topic_says(peer, TOPIC_STATUS_COMPLETE) &&
+			    peer->liveness.deadline_ns != WEFT_NEVER;
+
+	notify_new_subscriptions(core, peer);
+	if (peer->interest.version < topic_max(peer->status.version, 1) || is_searching)
+		return;
+	peer->loss.interest_state = TOPIC_INTEREST_CURRENT;
+	peer->loss.current_ns = core->now_ns;
+}
+
+void weft__topic_loss_on_attach(const struct topic_core *core, const struct topic_stream *stream)
+{
+	if (core->is_bridge && stream->zone == TOPIC_ZONE_HOSTS)
+		stream->upstream->loss.published |= filter_of(stream);
+}
+
+/* Its programs may have gone on behind a partition, and it may never return to report their messages. */
+void weft__topic_loss_on_expiry(struct topic_core *core, struct topic_peer *peer, bool has_left)
+{
+	if (peer->loss.published && !has_left)
+		weft__topic_loss_report(core, peer, core->now_ns - peer->loss.suspended_ns, peer->loss.published);
+	peer->loss.published = 0;
 }
 
 /*
@@ -158,14 +349,13 @@ void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer)
 		losses->held_until_ns = topic_min(losses->held_until_ns, topic_after(core->now_ns, core->grace_ns));
 		losses->has_new_session |= peer->origin == TOPIC_CAME_LATER;
 		if (losses->for_sessions.is_set && peer->origin == TOPIC_WAS_FIRST)
-			notify_if_interested(core, peer, age_of(core, &losses->for_sessions),
-					     losses->for_sessions.filter);
+			notify_if_interested(core, peer, losses->for_sessions);
 		return;
 	}
 	if (losses->for_hosts.is_set)
-		notify_if_interested(core, peer, age_of(core, &losses->for_hosts), losses->for_hosts.filter);
+		notify_if_interested(core, peer, losses->for_hosts);
 	if (have_publishers_run(core))
-		notify_if_interested(core, peer, topic_join_margin_ns(core), TOPIC_LOSS_ANY);
+		peer->loss.interest_state = TOPIC_INTEREST_UNKNOWN;
 }
 
 void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer)
@@ -173,6 +363,13 @@ void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer)
 	peer->loss.lacks_bridge &= !topic_says(peer, TOPIC_STATUS_LOST_BRIDGE);
 	if (topic_is_bridge(peer) && peer->status.flags)
 		core->losses.joined_ns = topic_min(core->losses.joined_ns, peer->status.startup_deadline_ns);
+	if (topic_is_bridge(peer) && !core->is_bridge) {
+		if (!peer->status.flags) { /* it is new, and has had no report */
+			peer->loss.published = 0;
+			peer->loss.is_report_unacked = false;
+		}
+		report_activity(core, peer);
+	}
 	if (peer->loss.is_due || (peer->loss.notice.is_set && !weft_list_empty(&peer->interests)))
 		schedule(core, peer);
 }
@@ -197,11 +394,15 @@ static bool wants(const struct topic_peer *peer, const char *topic)
 	return false;
 }
 
-/* A session that has never met a bridge cannot know that other hosts want its messages, but one that has lost its bridge does. */
+/*
+ * A publisher that has never met a bridge leaves a marker (unsent.c), unless it dies or weftd has saved no list of recordings. Then a
+ * subscriber that has lost its bridge reports the messages, since it knows what other hosts want.
+ */
 void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stream *stream)
 {
 	if (!core->has_lost_bridge || !stream->upstream || !stream->upstream->loss.lacks_bridge ||
-	    topic_max(stream->next, stream->end) <= 1 || weft__is_replay_topic(stream->topic))
+	    (stream->end && core->list.is_saved) || topic_max(stream->next, stream->end) <= 1 ||
+	    weft__is_replay_topic(stream->topic))
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (topic_is_bridge(TOPIC_PEER(at)) && wants(TOPIC_PEER(at), stream->topic))

@@ -3,6 +3,9 @@
  * Loss notices. A stream reports its own gaps. Where no stream is left to do so, a notice tells the subscriptions behind a peer that
  * messages of any publisher may be missing. It has an age, and concerns only the subscriptions that are older. It also has a
  * Bloom filter of the first tokens of its topics, which spares most subscriptions of other applications.
+ *
+ * A bridge sees no stream that no other host is known to want. So sessions report their activity to it, from which it can tell
+ * whether a subscription that it learns of late has missed a publisher.
  */
 #ifndef WEFT_TOPIC_LOSS_H
 #define WEFT_TOPIC_LOSS_H
@@ -17,8 +20,11 @@ uint64_t weft__topic_loss_filter(const char *pattern);
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter);
 /* Tells this session's subscriptions, or the peers that this bridge forwards to, that the peer's messages may be missing. */
 void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter);
+/* The same for a bridge, about messages that were published on its host. */
+void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t filter);
 bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t number,
 			      struct weft__decoder *in);
+bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in);
 /* Sends the peer's notice if it is due. Returns when to call again. */
 uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer);
 
@@ -26,6 +32,21 @@ uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
 void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer);
 /* The peer has returned, or has sent its interest or its status. */
 void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer);
+/* The peer has become unreachable. */
+void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_peer *peer);
+/* The peer has announced a pattern that it did not have. */
+void weft__topic_loss_on_pattern(struct topic_peer *peer, const char *pattern);
+/* The peer has sent its interest or its status. */
+void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *peer);
+/* The peer has become a stream's upstream. */
+void weft__topic_loss_on_attach(const struct topic_core *core, const struct topic_stream *stream);
+/* A host that is gone has left the member table. has_left: its weftd said that it was stopping. */
+void weft__topic_loss_on_expiry(struct topic_core *core, struct topic_peer *peer, bool has_left);
+/* Before the peer is removed. */
+void weft__topic_loss_on_remove(struct topic_core *core, const struct topic_peer *peer);
+/* Before the first message of a stream that is published here, and before such a stream is freed. */
+void weft__topic_loss_on_publish(struct topic_core *core, const struct topic_stream *stream);
+void weft__topic_loss_on_finish(struct topic_core *core, const struct topic_stream *stream);
 /* Before a peer's reader closes. */
 void weft__topic_loss_on_close(struct topic_core *core, const struct topic_reader *reader);
 /* Before a stream loses its upstream. */

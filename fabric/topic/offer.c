@@ -2,7 +2,7 @@
 /*
  * Receiving offers, which open streams and give them their upstream, and refusing those that there is no room for.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #include <weft/problem.h>
 
@@ -77,6 +77,7 @@ static void attach(struct topic_core *core, struct topic_stream *stream, struct 
 	weft__topic_stream_seek(stream, stream->next);
 	stream->live = topic_max(stream->live, start);
 	weft__topic_stream_set_state(core, stream, TOPIC_STREAM_RECEIVING, peer);
+	weft__topic_loss_on_attach(core, stream);
 	topic_restart_acks(stream);
 	weft__topic_recording_match(core, stream);
 	if (core->is_bridge || stream->next != stream->end)

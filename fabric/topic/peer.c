@@ -61,6 +61,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 		if (stream->upstream == peer)
 			weft__topic_stream_detach(core, stream);
 	}
+	weft__topic_loss_on_remove(core, peer);
 	weft_list_remove(&peer->link);
 	core->host_count -= peer->zone == TOPIC_ZONE_HOSTS;
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS;
@@ -127,6 +128,7 @@ static void suspend(struct topic_core *core, struct topic_peer *peer, enum topic
 	if (!topic_is_recovering(peer) || topic_is_timed_out(peer))
 		set_deadline(core, peer, peer->liveness.grace_ns);
 	weft__topic_peer_set_state(peer, contact, topic_is_recovering(peer) ? TOPIC_RECOVERING : TOPIC_RECOVERED);
+	weft__topic_loss_on_suspend(core, peer);
 	peer->liveness.missed_heartbeats = 0;
 	core->is_interest_due = true;
 	if (topic_is_bridge(peer) && !core->is_bridge)
@@ -240,6 +242,7 @@ void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer)
 	    topic_max(peer->interest.version, 1) >= peer->status.version &&
 	    (peer->zone == TOPIC_ZONE_HOSTS || peer->status.digest == peer->status.recovered_digest))
 		end_recovery(core, peer);
+	weft__topic_loss_on_interest(core, peer);
 	weft__topic_loss_review(core, peer);
 	if (!topic_is_recovering(peer))
 		peer->status.recovered_digest = peer->status.digest;

@@ -88,6 +88,19 @@ struct topic_peer_loss {
 	unsigned int attempts;
 	uint64_t number, retry_ns;
 	uint64_t received; /* identifies its own last notice, which it may repeat */
+	/* The filter of the topics that it has published, or at a session, of those that it has been told of. */
+	uint64_t published;
+
+	/* Of a host. */
+	enum { TOPIC_INTEREST_CURRENT, TOPIC_INTEREST_OUTDATED, TOPIC_INTEREST_UNKNOWN } interest_state;
+	uint64_t suspended_ns; /* when it last became unreachable */
+	uint64_t current_ns;   /* when its interest was last known to be current */
+	uint64_t new_patterns; /* the filter of those that it has announced since */
+
+	/* A session reports closed publishers to its bridge, one report at a time. */
+	uint64_t closed; /* the filter of the next report */
+	bool is_report_unacked;
+	uint64_t report_ack_ns; /* when the bridge acknowledges the last one; 0: it has */
 };
 
 /* Part of the transport's own struct, which zeroes it and sets the fields up to origin. */

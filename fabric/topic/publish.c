@@ -3,7 +3,7 @@
  * Appending to a stream that is published here. A lone message goes to the heap and is sent at once. A burst is written into
  * blocks that are lent at the next poll.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #define BURST_NS UINT64_C(200000) /* after a longer burst, within which the next one continues it */
 
@@ -64,6 +64,8 @@ int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, co
 {
 	int rc = 0;
 
+	if (WEFT_UNLIKELY(stream->next == 1))
+		weft__topic_loss_on_publish(core, stream);
 	if (!stream->publish.burst || stream->publish.burst == TOPIC_BURST_MESSAGES)
 		choose_batching(core, stream);
 	if (!loan)

@@ -149,6 +149,8 @@ void weft__topic_publisher_free(struct weft_publisher *publisher)
 		weft__topic_publisher_free(CHILD(at));
 	end(publisher);
 	weft__topic_publisher_close(&publisher->topics->endpoint.core, publisher->stream);
+	if (is_delivered(publisher)) /* the program may exit before the next poll */
+		weft__topic_unsent_on_close(&publisher->topics->endpoint, publisher->stream);
 	publisher->stream->publish.publisher = NULL;
 	publisher->stream->publish.metrics = NULL;
 	weft_list_remove(&publisher->link);

@@ -375,6 +375,7 @@ static void poll_published(struct topic_core *core, struct topic_stream *stream)
 	if (topic_is_unconfirmed(stream) && stream->state != TOPIC_STREAM_FAILED)
 		weft_log(WEFT_LOG_WARN, "fallback", "cannot confirm topic %s: %s", stream->topic,
 			 TOPIC_UNCONFIRMED_TEXT);
+	weft__topic_loss_on_finish(core, stream);
 	if (core->on_finished)
 		core->on_finished(core, stream);
 	stream_close(core, stream);

@@ -60,6 +60,7 @@
 #define TOPIC_STATUS_RULES 32u    /* the bridge has access rules, and answers TOPIC_CHECK */
 #define TOPIC_STATUS_STALE 64u    /* its weftd is out of touch with the store, so its list may lack a recording */
 #define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
+#define TOPIC_FILTER_BITS 64u
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
 
@@ -99,6 +100,7 @@ enum topic_frame_type {
 	TOPIC_TREE,
 	TOPIC_LOSS,
 	TOPIC_WILL,
+	TOPIC_ACTIVITY,
 };
 
 struct topic_header {
@@ -380,16 +382,19 @@ struct topic_list_state {
 struct topic_notice {
 	bool is_set;
 	uint64_t until_ns;
-	uint64_t filter; /* of its topics: see loss.h */
+	uint64_t filter;  /* of its topics: see loss.h */
+	uint64_t span_ns; /* it spares the subscriptions that were older than this at until_ns; WEFT_NEVER: none */
 };
 
 /* loss.c */
 struct topic_losses {
 	uint64_t joined_ns; /* of a session: from when on a bridge was ready; WEFT_NEVER: it has met none */
+	uint64_t published; /* of a session: the filter of its topics that have had a message */
 	/* Of a bridge. */
 	uint64_t held_until_ns; /* the grace time after its first session; WEFT_NEVER: it has had none */
 	bool has_new_session;
 	struct topic_notice for_sessions, for_hosts; /* the newest, for the peers that it has yet to find */
+	uint64_t closed_ns[TOPIC_FILTER_BITS];       /* when a local publisher last ended, for each bit; 0: none has */
 };
 
 struct topic_core {

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from cluster import await_states
+from cluster import all_alive, await_states
 from harness import eventually
 from replay_helpers import record, store
 from topic_helpers import subscribe
@@ -106,6 +106,42 @@ def test_a_local_subscriber_reports_what_was_published_without_weftd(cluster, to
     first.run("weft", "pub", "--wait", 2, "other", input="after\n")
     bystander.expect("after")
     assert not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_publisher_without_weftd_leaves_a_marker_for_the_next_one(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    remote, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    cluster.stop(first)
+    local = subscribe(first, "t", "--count", 1)
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    assert local.wait() == 0
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+    cluster.restart(first)
+    for topic, subscriber in ("t", remote), ("other", bystander):
+        first.run("weft", "pub", "--wait", 1, topic, input="after\n")
+        subscriber.expect("after")
+    assert len(reports(remote)) == 1 and not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_subscription_from_a_partition_is_told_of_a_publisher_that_has_closed(cluster, network):
+    first, second = hosts = cluster.up(2, "--grace", "10m", voters=1)
+    older = subscribe(second, "t.old", "--json")
+    first.run("weft", "pub", "--wait", 1, "t.old", input="before\n")
+    subscribe(first, "t.new")
+    network.block(hosts)
+    await_states([first], {"h1": "alive", "h2": "dead"})
+    subscriber, bystander = subscribe(second, "t.new", "--json"), subscribe(second, "other", "--json")
+    first.run("weft", "pub", "t.new", input="meanwhile\n")
+    network.block()
+    await_states(hosts, all_alive(hosts))
+    assert eventually(lambda: reports(subscriber), "the notice") == [{"topic": "t.new", **NOTICE}]
+    for topic, each in ("t.old", older), ("other", bystander):
+        first.run("weft", "pub", "--wait", 1, topic, input="after\n")
+        each.expect("after")
+        assert not reports(each)
 
 
 def test_a_recorder_and_a_live_replay_pass_a_notice_on(host, program):

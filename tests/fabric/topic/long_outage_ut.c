@@ -185,6 +185,78 @@ static void it_gets_no_notice_if_it_misses_nothing_unreported(void)
 	close_cluster();
 }
 
+static unsigned int count_notices(struct topic_subscription *other)
+{
+	const struct weft_topic_message *message;
+	unsigned int count = 0;
+
+	while ((message = weft__topic_take(&sim.hosts[ABSENT].session, other)))
+		count += !message->publisher;
+	weft__topic_unsubscribe(&sim.hosts[ABSENT].session, other);
+	return count;
+}
+
+static void subscribe(struct topic_subscription *other, const char *pattern)
+{
+	*other = (struct topic_subscription){0};
+	(void)snprintf(other->pattern, sizeof other->pattern, "%s", pattern);
+	CU_ASSERT_FATAL(weft__topic_subscribe(&sim.hosts[ABSENT].session, other));
+	run_for(1);
+}
+
+static void only_a_subscription_that_has_missed_a_publisher_in_a_partition_gets_a_notice(void)
+{
+	struct topic_subscription older, missing, unrelated, younger;
+
+	open_cluster();
+	weft__topic_unsubscribe(&sim.hosts[ABSENT].session, &subscription);
+	subscription = (struct topic_subscription){.pattern = "known"};
+	CU_ASSERT_FATAL(weft__topic_subscribe(&sim.hosts[ABSENT].session, &subscription));
+	subscribe(&older, "news.old");
+	cut_off();
+	publish("news.early", 1);
+	subscribe(&missing, "news.new");
+	subscribe(&unrelated, "unrelated.>");
+	publish("news.new", 1);
+	subscribe(&younger, "news.*");
+	reconnect();
+	CU_ASSERT_EQUAL(count_notices(&missing), 1);
+	CU_ASSERT_EQUAL(notices + count_notices(&older) + count_notices(&unrelated) + count_notices(&younger), 0);
+	close_cluster();
+}
+
+static void a_weftd_that_has_never_known_it_spares_unrelated_subscriptions(void)
+{
+	struct topic_subscription unrelated;
+
+	open_cluster();
+	subscribe(&unrelated, "unrelated.>");
+	cut_off();
+	sim_kill(0);
+	sim_start(0);
+	run_for(10);
+	publish("early", 1);
+	reconnect();
+	CU_ASSERT(count_notices(&unrelated) == 0 && notices == 1);
+	close_cluster();
+}
+
+static void it_gets_a_notice_if_a_publishing_host_never_returns(void)
+{
+	struct topic_subscription unrelated;
+
+	open_cluster();
+	subscribe(&unrelated, "unrelated.>");
+	publish("early", 1);
+	weft_overlay_sim_partition(sim.overlay, 0, 1);
+	run_for(20);
+	publish("early", 1);
+	CU_ASSERT(accounted['e'] == 1 && !notices);
+	run_for(660);
+	CU_ASSERT(count_notices(&unrelated) == 0 && notices == 1);
+	close_cluster();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -192,6 +264,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(it_gets_a_notice_if_too_many_hosts_have_expired),
 		SUITE_CASE(it_gets_a_notice_from_a_weftd_that_has_never_known_it),
 		SUITE_CASE(it_gets_no_notice_if_it_misses_nothing_unreported),
+		SUITE_CASE(only_a_subscription_that_has_missed_a_publisher_in_a_partition_gets_a_notice),
+		SUITE_CASE(a_weftd_that_has_never_known_it_spares_unrelated_subscriptions),
+		SUITE_CASE(it_gets_a_notice_if_a_publishing_host_never_returns),
 	};
 
 	return suite_main("a long outage", cases, SUITE_COUNT(cases), argc, argv);

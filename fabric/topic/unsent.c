@@ -1,0 +1,181 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Markers of messages that were published while a cluster's weftd was down. The publisher may have exited when weftd returns, so it
+ * leaves an empty file for each bit of its loss filter, from which weftd makes a loss notice.
+ *
+ * weftd cannot delete another user's file in /var/tmp. So a marker takes the modification time of the saved recordings, and counts only
+ * while the two are equal. weftd renews that time once it has read the markers.
+ */
+#include "topic/connection.h"
+#include "topic/loss.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+#include <weft_internal/replay_topics.h>
+#include <weft_internal/saved_recordings.h>
+
+#define PATH_BYTES SAVED_RECORDINGS_PATH_BYTES
+#define TICK_MS 20
+#define SHARED_DIR "/var/tmp"
+
+/* The markers of one domain. A name is the prefix, two digits for the bit, and a random end, or another user could take it first. */
+struct markers {
+	char prefix[48];
+	struct timespec time;
+	DIR *dir;
+	/* The one that next_marker has found. */
+	const char *name;
+	struct stat file;
+	unsigned int bit;
+};
+
+/* False: no weftd has saved its recordings here. */
+static bool markers_init(struct markers *markers, const struct topic_domain *domain)
+{
+	char path[PATH_BYTES];
+	int fd = weft__saved_recordings_open(domain->id, domain->dir, domain->uids, domain->uid_count, path);
+	struct stat list;
+	bool has_list = fd >= 0 && fstat(fd, &list) == 0;
+
+	if (fd >= 0)
+		close(fd);
+	if (!has_list)
+		return false;
+	*markers = (struct markers){.time = list.st_mtim};
+	/* In the shared directory, the list's name also tells network namespaces apart. */
+	(void)snprintf(markers->prefix, sizeof markers->prefix, "weft-unsent-%016" PRIx64 "-",
+		       *domain->dir ? domain->id
+				    : weft_siphash((const uint64_t[2]){0}, path, strrchr(path, '-') - path));
+	return true;
+}
+
+static bool next_marker(struct markers *markers)
+{
+	size_t len = strlen(markers->prefix);
+
+	for (const struct dirent *entry; markers->dir && (entry = readdir(markers->dir));) {
+		const char *name = markers->name = entry->d_name;
+
+		if (strncmp(name, markers->prefix, len) != 0 || strspn(name + len, "0123456789") != 2)
+			continue;
+		markers->bit = (unsigned int)strtoul(name + len, NULL, 10);
+		if (markers->bit < TOPIC_FILTER_BITS &&
+		    fstatat(dirfd(markers->dir), name, &markers->file, AT_SYMLINK_NOFOLLOW) == 0 &&
+		    S_ISREG(markers->file.st_mode))
+			return true;
+	}
+	return false;
+}
+
+/* ---- a session ---- */
+
+/* Uses this user's markers again where there are any. Returns the bits that it could not mark. */
+static uint64_t mark(struct markers *markers, const char *dir, uint64_t filter)
+{
+	const struct timespec times[2] = {markers->time, markers->time};
+	uint64_t failed = 0;
+
+	markers->dir = opendir(dir);
+	while (filter && next_marker(markers))
+		if (filter >> markers->bit & 1 && markers->file.st_uid == geteuid() &&
+		    utimensat(dirfd(markers->dir), markers->name, times, AT_SYMLINK_NOFOLLOW) == 0)
+			filter &= ~(UINT64_C(1) << markers->bit);
+	if (markers->dir)
+		closedir(markers->dir);
+	for (; filter; filter &= filter - 1) {
+		char path[PATH_BYTES];
+		int fd;
+
+		(void)snprintf(path, sizeof path, "%s/%s%02d-XXXXXX", dir, markers->prefix, __builtin_ctzll(filter));
+		fd = mkostemp(path, O_CLOEXEC);
+		if (fd < 0 || futimens(fd, times) < 0)
+			failed |= filter & -filter;
+		if (fd >= 0)
+			close(fd);
+	}
+	return failed;
+}
+
+void weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
+{
+	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
+	const char *dir = *domain->user_dir.path ? domain->user_dir.path : *domain->dir ? domain->dir : SHARED_DIR;
+	struct markers markers;
+
+	filter &= ~endpoint->marked;
+	endpoint->marked |= filter;
+	if (!filter || !markers_init(&markers, domain) || !mark(&markers, dir, filter))
+		return;
+	weft_log(WEFT_LOG_WARN, "topic", "cannot create the marker file %s/%s*", dir, markers.prefix);
+	endpoint->core.has_undelivered = true;
+}
+
+/* A session that has met a bridge knows what other hosts want, and a publisher that has failed needs no report. */
+void weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream)
+{
+	if (!endpoint->core.list.is_saved || stream->next <= 1 || stream->owed || topic_is_unconfirmed(stream) ||
+	    weft__is_replay_topic(stream->topic))
+		return;
+	WEFT_LIST_FOR_EACH(at, &endpoint->core.peers)
+		if (topic_is_bridge(TOPIC_PEER(at)))
+			return;
+	weft__topic_unsent_mark(endpoint, weft__topic_loss_filter(stream->topic));
+}
+
+/* ---- the bridge ---- */
+
+static bool may_publish(const struct topic_core *core, const struct topic_domain *domain, uint32_t uid)
+{
+	for (unsigned int i = 0; i < domain->uid_count; i++)
+		if (domain->uids[i] == uid)
+			return weft__topic_may_publish_any(core, &(struct topic_peer){.uid = uid});
+	return false;
+}
+
+/* Only the wall clock spans a reboot. A file's time may lag behind it by a tick. */
+static uint64_t age_of(const struct stat *file)
+{
+	struct timespec now;
+	int64_t age_ms;
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	age_ms = (now.tv_sec - file->st_ctim.tv_sec) * 1000 + (now.tv_nsec - file->st_ctim.tv_nsec) / 1000000 - TICK_MS;
+	return age_ms > 0 && age_ms < INT64_MAX / 1000000 ? (uint64_t)age_ms * 1000000 : 0;
+}
+
+static void load(struct topic_core *core, const struct topic_domain *domain, struct markers *markers, const char *dir)
+{
+	markers->dir = opendir(dir);
+	while (next_marker(markers)) {
+		if (markers->file.st_mtim.tv_sec == markers->time.tv_sec &&
+		    markers->file.st_mtim.tv_nsec == markers->time.tv_nsec &&
+		    may_publish(core, domain, markers->file.st_uid))
+			weft__topic_loss_notify_hosts(core, age_of(&markers->file), UINT64_C(1) << markers->bit);
+		(void)unlinkat(dirfd(markers->dir), markers->name, 0);
+	}
+	if (markers->dir)
+		closedir(markers->dir);
+}
+
+void weft__topic_unsent_load(struct topic_endpoint *endpoint)
+{
+	struct topic_core *core = topic_endpoint_core(endpoint);
+
+	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {
+		const struct topic_domain *domain = &endpoint->listeners[zone].domain;
+		char dir[WEFT__LOCAL_PATH_BYTES];
+		struct markers markers;
+
+		if (!markers_init(&markers, domain))
+			continue;
+		load(core, domain, &markers, *domain->dir ? domain->dir : SHARED_DIR);
+		for (unsigned int i = 1; *domain->dir && i < domain->uid_count; i++) {
+			weft__local_user_path(dir, domain->dir, domain->uids[i]);
+			load(core, domain, &markers, dir);
+		}
+	}
+}
