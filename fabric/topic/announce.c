@@ -295,6 +295,7 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 	struct weft__encoder out;
 
 	flags |= core->has_lost_bridge ? TOPIC_STATUS_LOST_BRIDGE : 0;
+	flags |= core->losses.leaves_markers ? TOPIC_STATUS_MARKERS : 0;
 	flags |= core->is_starting && !is_host ? TOPIC_STATUS_STARTING : 0;
 	flags |= core->is_bridge && core->recordings && !is_host ? TOPIC_STATUS_RECORDINGS : 0;
 	flags |= core->list.is_stale && !is_host ? TOPIC_STATUS_STALE : 0;

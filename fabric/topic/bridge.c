@@ -425,6 +425,7 @@ void weft__topic_bridge_set_store(struct weft_topic_bridge *bridge, bool has_pee
 void weft__topic_bridge_set_data_dir(struct weft_topic_bridge *bridge, const char *data_dir)
 {
 	bridge->data_dir = data_dir;
+	weft__topic_published_load(bridge);
 	WEFT_LIST_FOR_EACH(at, &bridge->endpoint.core.peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
 			weft__topic_marker_load(TOPIC_HOST(TOPIC_PEER(at)));

@@ -163,6 +163,8 @@ void weft__topic_hosts_clear(struct topic_hosts *hosts);
 
 /* Gives a host that has just been added a loss notice, if a previous bridge has left its marker. */
 void weft__topic_marker_load(struct topic_host *host);
+/* Once, when the data directory is known. */
+void weft__topic_published_load(struct weft_topic_bridge *bridge);
 /* Creates or deletes the host's marker. has_streams: the bridge has any, which it may be keeping for the host. */
 void weft__topic_marker_update(struct topic_host *host, bool has_streams);
 

@@ -89,9 +89,14 @@ void weft__topic_wills_free(struct connection *connection);
 
 /* ---- unsent.c ---- */
 
-/* Both tell the next bridge of messages that have not left the host: those of a closed stream, and those of a loss filter's topics. */
-void weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream);
-void weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter);
+/* For a session that has found no bridge, before its first status. */
+void weft__topic_unsent_init(struct topic_endpoint *endpoint);
+/*
+ * Both tell the next bridge of messages that have not left the host: those of a closed stream, and those of a loss filter's topics.
+ * False: nobody will tell it.
+ */
+bool weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream);
+bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter);
 /* For a bridge, before it saves the recordings for the first time: turns the markers into loss notices. */
 void weft__topic_unsent_load(struct topic_endpoint *endpoint);
 

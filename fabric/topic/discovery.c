@@ -162,7 +162,7 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 		weft__topic_leave_tail(core, stream, &connection->peer);
 		is_unread = false;
 	}
-	weft__topic_unsent_on_close(endpoint, stream);
+	core->has_undelivered |= !weft__topic_unsent_on_close(endpoint, stream);
 	if (is_unread)
 		warn_of_no_bridge(endpoint, "no subscriber got the messages");
 	if (stream->next > 1 && endpoint->startup == TOPIC_STARTUP_LATE) {

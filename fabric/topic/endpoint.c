@@ -5,7 +5,6 @@
 #include "topic/endpoint.h"
 
 #include "topic/bridge.h"
-#include "topic/recordings_file.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -65,7 +64,6 @@ static void remove_peer(struct connection *connection)
 	weft__topic_peer_move(core, &connection->peer, &endpoint->absent_bridge);
 	weft__topic_peer_suspend(core, &endpoint->absent_bridge);
 	core->has_lost_bridge = true;
-	weft__topic_recordings_load(endpoint);
 }
 
 void weft__topic_connection_close(struct connection *connection)
@@ -467,7 +465,7 @@ void weft__topic_endpoint_stop(struct topic_endpoint *endpoint)
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		weft__topic_connection_close(CONNECTION(link));
 	if (endpoint->absent_bridge.loss.is_due)
-		weft__topic_unsent_mark(endpoint, endpoint->absent_bridge.loss.notice.filter);
+		(void)weft__topic_unsent_mark(endpoint, endpoint->absent_bridge.loss.notice.filter);
 	if (topic_is_away(&endpoint->absent_bridge))
 		weft__topic_peer_remove(&endpoint->core, &endpoint->absent_bridge);
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {

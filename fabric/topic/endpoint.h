@@ -42,7 +42,7 @@ struct topic_endpoint {
 	_Atomic bool is_due; /* a timer has fired, or another thread has left work for prepare */
 	bool is_closing;
 	bool is_bridge_accounted_for; /* it has met one, or has warned that there is none */
-	uint64_t marked;              /* the filter of the markers that it has left: see unsent.c */
+	uint64_t marked, marked_ns;   /* the filter of the markers that it has left since that time: see unsent.c */
 	int snapshot_fd;
 	struct weft_list connections;
 	struct weft_list wills;          /* streams that a peer may not have heard of: see will.c */

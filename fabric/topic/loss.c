@@ -114,8 +114,16 @@ void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *f
 	report(core, from, notice_of(core, age_ns, filter));
 }
 
+static void note_published(struct topic_core *core, uint64_t filter)
+{
+	if (filter & ~core->losses.published && core->losses.on_published)
+		core->losses.on_published(core, core->losses.published | filter);
+	core->losses.published |= filter;
+}
+
 void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t filter)
 {
+	note_published(core, filter);
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
 			notify_if_interested(core, TOPIC_PEER(at), notice_of(core, age_ns, filter));
@@ -209,7 +217,7 @@ static void note_activity(struct topic_core *core, uint64_t closed)
 
 void weft__topic_loss_on_publish(struct topic_core *core, const struct topic_stream *stream)
 {
-	core->losses.published |= filter_of(stream);
+	note_published(core, filter_of(stream));
 	note_activity(core, 0);
 }
 
@@ -240,6 +248,7 @@ bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *pe
 		return true;
 	if (weft__topic_may_publish_any(core, peer)) {
 		peer->loss.published |= published;
+		note_published(core, published);
 		note_closed(core, closed);
 	}
 	if (closed) {
@@ -338,6 +347,34 @@ static bool have_publishers_run(const struct topic_core *core)
 	       (core->losses.has_new_session && (!core->is_starting || core->now_ns >= core->startup_deadline_ns));
 }
 
+/* A host that the bridge meets after the grace time may have missed those publishers. */
+void weft__topic_loss_on_restart(struct topic_core *core, uint64_t filter,
+				 void (*on_published)(struct topic_core *core, uint64_t filter))
+{
+	core->losses.published |= filter;
+	core->losses.on_published = on_published;
+	note_closed(core, filter);
+	if (filter)
+		core->losses.held_until_ns = topic_min(core->losses.held_until_ns,
+						       topic_after(core->now_ns, core->grace_ns));
+}
+
+void weft__topic_loss_on_absent(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns)
+{
+	if (peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN) { /* one notice stands for both */
+		peer->loss.interest_state = TOPIC_INTEREST_CURRENT;
+		age_ns = 0;
+	}
+	weft__topic_loss_notify(core, peer, topic_max(age_ns, topic_join_margin_ns(core)), TOPIC_LOSS_ANY);
+}
+
+void weft__topic_loss_on_bridge_down(struct topic_core *core, bool leaves_markers)
+{
+	core->losses.leaves_markers = leaves_markers;
+	if (!core->list.has_just_joined)
+		core->losses.joined_ns = 0;
+}
+
 void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer)
 {
 	struct topic_losses *losses = &core->losses;
@@ -394,15 +431,25 @@ static bool wants(const struct topic_peer *peer, const char *topic)
 	return false;
 }
 
+bool weft__topic_loss_is_reported_by_peer(const struct topic_core *core, const struct topic_stream *stream)
+{
+	if (core->losses.leaves_markers)
+		return false;
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (topic_says(TOPIC_PEER(at), TOPIC_STATUS_LOST_BRIDGE) && wants(TOPIC_PEER(at), stream->topic))
+			return true;
+	return false;
+}
+
 /*
- * A publisher that has never met a bridge leaves a marker (unsent.c), unless it dies or weftd has saved no list of recordings. Then a
+ * A publisher that has never met a bridge leaves a marker (unsent.c), unless it dies or its status says that it cannot. Then a
  * subscriber that has lost its bridge reports the messages, since it knows what other hosts want.
  */
 void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stream *stream)
 {
 	if (!core->has_lost_bridge || !stream->upstream || !stream->upstream->loss.lacks_bridge ||
-	    (stream->end && core->list.is_saved) || topic_max(stream->next, stream->end) <= 1 ||
-	    weft__is_replay_topic(stream->topic))
+	    (stream->end && topic_says(stream->upstream, TOPIC_STATUS_MARKERS)) ||
+	    topic_max(stream->next, stream->end) <= 1 || weft__is_replay_topic(stream->topic))
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (topic_is_bridge(TOPIC_PEER(at)) && wants(TOPIC_PEER(at), stream->topic))

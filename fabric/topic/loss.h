@@ -47,6 +47,15 @@ void weft__topic_loss_on_remove(struct topic_core *core, const struct topic_peer
 /* Before the first message of a stream that is published here, and before such a stream is freed. */
 void weft__topic_loss_on_publish(struct topic_core *core, const struct topic_stream *stream);
 void weft__topic_loss_on_finish(struct topic_core *core, const struct topic_stream *stream);
+/* The session has opened on a host of a cluster whose bridge is down. */
+void weft__topic_loss_on_bridge_down(struct topic_core *core, bool leaves_markers);
+/* The bridge's predecessors have had publishers of the filter's topics. */
+void weft__topic_loss_on_restart(struct topic_core *core, uint64_t filter,
+				 void (*on_published)(struct topic_core *core, uint64_t filter));
+/* The bridge's predecessor has kept streams for the host since age_ns ago. */
+void weft__topic_loss_on_absent(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns);
+/* Whether another session tells the next bridge of this session's stream, so that it needs no marker. */
+bool weft__topic_loss_is_reported_by_peer(const struct topic_core *core, const struct topic_stream *stream);
 /* Before a peer's reader closes. */
 void weft__topic_loss_on_close(struct topic_core *core, const struct topic_reader *reader);
 /* Before a stream loses its upstream. */

@@ -133,7 +133,9 @@ static void end(struct weft_publisher *publisher)
 
 static int check_closed(struct weft_publisher *publisher)
 {
-	int rc = check_delivery(publisher->stream, weft__topic_stream_owed(publisher->stream));
+	bool is_unreported = is_delivered(publisher) && /* the program may exit before the next poll */
+			     !weft__topic_unsent_on_close(&publisher->topics->endpoint, publisher->stream);
+	int rc = check_delivery(publisher->stream, is_unreported || weft__topic_stream_owed(publisher->stream));
 
 	if (rc < 0)
 		weft__topic_stream_set_state(&publisher->topics->endpoint.core, publisher->stream, TOPIC_STREAM_FAILED,
@@ -149,8 +151,6 @@ void weft__topic_publisher_free(struct weft_publisher *publisher)
 		weft__topic_publisher_free(CHILD(at));
 	end(publisher);
 	weft__topic_publisher_close(&publisher->topics->endpoint.core, publisher->stream);
-	if (is_delivered(publisher)) /* the program may exit before the next poll */
-		weft__topic_unsent_on_close(&publisher->topics->endpoint, publisher->stream);
 	publisher->stream->publish.publisher = NULL;
 	publisher->stream->publish.metrics = NULL;
 	weft_list_remove(&publisher->link);

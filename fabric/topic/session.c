@@ -4,6 +4,8 @@
  */
 #include "topic/session.h"
 
+#include "topic/connection.h"
+
 #include <stdio.h>
 #include <unistd.h>
 #include <weft/opts.h>
@@ -144,9 +146,11 @@ static int start(struct weft_topics *topics, struct weft_node *node, struct weft
 	weft_timer_init(&topics->retry_timer, on_retry, topics);
 	endpoint->deliver = deliver;
 	rc = weft__topic_endpoint_join(endpoint, TOPIC_ZONE_LOCAL, opts, opts->member);
-	if (rc == 0 && !endpoint->is_bridge_accounted_for)
+	if (rc == 0 && !endpoint->is_bridge_accounted_for) {
+		weft__topic_unsent_init(endpoint);
 		endpoint->is_bridge_accounted_for =
 			warn_of_missing_bridge(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain, opts);
+	}
 	if (rc == 0 && topics->own_node)
 		rc = weft__progress_start_worker(&topics->progress, endpoint->worker, PAUSE_MS);
 	if (rc < 0)

@@ -59,6 +59,7 @@
 #define TOPIC_STATUS_RECORDINGS 16u
 #define TOPIC_STATUS_RULES 32u    /* the bridge has access rules, and answers TOPIC_CHECK */
 #define TOPIC_STATUS_STALE 64u    /* its weftd is out of touch with the store, so its list may lack a recording */
+#define TOPIC_STATUS_MARKERS 128u /* the session leaves markers while it has no bridge: see unsent.c */
 #define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
 #define TOPIC_FILTER_BITS 64u
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
@@ -386,15 +387,21 @@ struct topic_notice {
 	uint64_t span_ns; /* it spares the subscriptions that were older than this at until_ns; WEFT_NEVER: none */
 };
 
+struct topic_core;
+
 /* loss.c */
 struct topic_losses {
 	uint64_t joined_ns; /* of a session: from when on a bridge was ready; WEFT_NEVER: it has met none */
-	uint64_t published; /* of a session: the filter of its topics that have had a message */
+	uint64_t
+		published; /* the filter of the topics that have had a message in this session, or on this bridge's host */
+	bool leaves_markers; /* of a session */
 	/* Of a bridge. */
 	uint64_t held_until_ns; /* the grace time after its first session; WEFT_NEVER: it has had none */
 	bool has_new_session;
 	struct topic_notice for_sessions, for_hosts; /* the newest, for the peers that it has yet to find */
 	uint64_t closed_ns[TOPIC_FILTER_BITS];       /* when a local publisher last ended, for each bit; 0: none has */
+	/* Before published grows to the filter. May be NULL. */
+	void (*on_published)(struct topic_core *core, uint64_t filter);
 };
 
 struct topic_core {

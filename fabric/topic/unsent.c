@@ -8,6 +8,7 @@
  */
 #include "topic/connection.h"
 #include "topic/loss.h"
+#include "topic/recordings_file.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -20,6 +21,8 @@
 
 #define PATH_BYTES SAVED_RECORDINGS_PATH_BYTES
 #define TICK_MS 20
+#define RENEW_MS 20 /* a session renews a marker at most this often */
+#define VERSION "1"
 #define SHARED_DIR "/var/tmp"
 
 /* The markers of one domain. A name is the prefix, two digits for the bit, and a random end, or another user could take it first. */
@@ -47,7 +50,7 @@ static bool markers_init(struct markers *markers, const struct topic_domain *dom
 		return false;
 	*markers = (struct markers){.time = list.st_mtim};
 	/* In the shared directory, the list's name also tells network namespaces apart. */
-	(void)snprintf(markers->prefix, sizeof markers->prefix, "weft-unsent-%016" PRIx64 "-",
+	(void)snprintf(markers->prefix, sizeof markers->prefix, "weft-unsent-" VERSION "-%016" PRIx64 "-",
 		       *domain->dir ? domain->id
 				    : weft_siphash((const uint64_t[2]){0}, path, strrchr(path, '-') - path));
 	return true;
@@ -100,30 +103,53 @@ static uint64_t mark(struct markers *markers, const char *dir, uint64_t filter)
 	return failed;
 }
 
-void weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
+static const char *dir_of(const struct topic_domain *domain)
+{
+	return *domain->user_dir.path ? domain->user_dir.path : *domain->dir ? domain->dir : SHARED_DIR;
+}
+
+void weft__topic_unsent_init(struct topic_endpoint *endpoint)
+{
+	const char *dir = dir_of(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain);
+
+	weft__topic_recordings_load(endpoint);
+	if (endpoint->core.list.is_saved)
+		weft__topic_loss_on_bridge_down(&endpoint->core, faccessat(AT_FDCWD, dir, W_OK, AT_EACCESS) == 0);
+}
+
+bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
 {
 	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
-	const char *dir = *domain->user_dir.path ? domain->user_dir.path : *domain->dir ? domain->dir : SHARED_DIR;
+	uint64_t now_ns = weft_worker_renew_now(endpoint->worker);
 	struct markers markers;
 
+	if (now_ns - endpoint->marked_ns >= RENEW_MS * UINT64_C(1000000)) {
+		endpoint->marked = 0;
+		endpoint->marked_ns = now_ns;
+	}
 	filter &= ~endpoint->marked;
+	if (filter && markers_init(&markers, domain) && mark(&markers, dir_of(domain), filter)) {
+		weft_log(WEFT_LOG_WARN, "fallback", "cannot create the marker file %s/%s*", dir_of(domain),
+			 markers.prefix);
+		return false;
+	}
 	endpoint->marked |= filter;
-	if (!filter || !markers_init(&markers, domain) || !mark(&markers, dir, filter))
-		return;
-	weft_log(WEFT_LOG_WARN, "topic", "cannot create the marker file %s/%s*", dir, markers.prefix);
-	endpoint->core.has_undelivered = true;
+	return true;
 }
 
 /* A session that has met a bridge knows what other hosts want, and a publisher that has failed needs no report. */
-void weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream)
+bool weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream)
 {
-	if (!endpoint->core.list.is_saved || stream->next <= 1 || stream->owed || topic_is_unconfirmed(stream) ||
-	    weft__is_replay_topic(stream->topic))
-		return;
-	WEFT_LIST_FOR_EACH(at, &endpoint->core.peers)
+	const struct topic_core *core = &endpoint->core;
+
+	if (!core->list.is_saved || stream->next <= 1 || stream->owed || stream->state == TOPIC_STREAM_FAILED ||
+	    topic_is_unconfirmed(stream) || weft__is_replay_topic(stream->topic))
+		return true;
+	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (topic_is_bridge(TOPIC_PEER(at)))
-			return;
-	weft__topic_unsent_mark(endpoint, weft__topic_loss_filter(stream->topic));
+			return true;
+	return weft__topic_loss_is_reported_by_peer(core, stream) ||
+	       weft__topic_unsent_mark(endpoint, weft__topic_loss_filter(stream->topic));
 }
 
 /* ---- the bridge ---- */
@@ -143,7 +169,8 @@ static uint64_t age_of(const struct stat *file)
 	int64_t age_ms;
 
 	clock_gettime(CLOCK_REALTIME, &now);
-	age_ms = (now.tv_sec - file->st_ctim.tv_sec) * 1000 + (now.tv_nsec - file->st_ctim.tv_nsec) / 1000000 - TICK_MS;
+	age_ms = (now.tv_sec - file->st_ctim.tv_sec) * 1000 + (now.tv_nsec - file->st_ctim.tv_nsec) / 1000000;
+	age_ms -= TICK_MS + RENEW_MS;
 	return age_ms > 0 && age_ms < INT64_MAX / 1000000 ? (uint64_t)age_ms * 1000000 : 0;
 }
 

@@ -2,17 +2,40 @@
 """A subscriber is told of a loss also where it has never heard of the publisher."""
 import json
 import signal
+import subprocess
+import time
 
 import pytest
 
 from cluster import all_alive, await_states
-from harness import eventually
+from harness import BUILD, compile_c, eventually
 from replay_helpers import record, store
 from topic_helpers import subscribe
 
 WILLS_MAX = 64
 DOWNTIME = 1
 NOTICE = {"publisher": "0" * 16, "sequence": 1, "missed": None}
+CLOSE_IN_SESSION = """
+#include <weft/topic.h>
+int main(void)
+{
+    struct weft_topics *topics;
+    struct weft_publisher *publisher;
+
+    if (weft_topics_open(NULL, NULL, NULL, &topics) || weft_publisher_open(topics, "t", NULL, &publisher) ||
+        weft_publish(publisher, "1", 1))
+        return 2;
+    return weft_publisher_close(&publisher) != -WEFT_EUNREACHABLE || weft_topics_close(&topics);
+}
+"""
+PUBLISH_EACH_LINE = """
+import sys, weft
+with weft.Node() as node:
+    for line in sys.stdin:
+        with node.publisher("t") as publisher:
+            publisher.publish(line.encode())
+            publisher.flush()
+"""
 
 
 def reports(subscriber):
@@ -22,6 +45,10 @@ def reports(subscriber):
 
 def markers(host):
     return list(host.directory.rglob("had-absent-*"))
+
+
+def sandbox(mount):
+    return "unshare", "--mount", "sh", "-c", f'mount {mount} /var/tmp && exec "$@"', "-"
 
 
 def check_exit(publishing, subscribing, program):
@@ -116,6 +143,7 @@ def test_a_publisher_without_weftd_leaves_a_marker_for_the_next_one(cluster):
     local = subscribe(first, "t", "--count", 1)
     first.run("weft", "pub", "t", input="meanwhile\n")
     assert local.wait() == 0
+    first.run("sh", "-c", "test -f /var/tmp/weft-unsent-1-????????????????-43-??????")  # later versions must read it
     cluster.start(first)
     assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
     cluster.restart(first)
@@ -123,6 +151,82 @@ def test_a_publisher_without_weftd_leaves_a_marker_for_the_next_one(cluster):
         first.run("weft", "pub", "--wait", 1, topic, input="after\n")
         subscriber.expect("after")
     assert len(reports(remote)) == 1 and not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_long_lived_session_renews_its_marker_for_a_younger_subscription(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    cluster.stop(first)
+    local = subscribe(first, "t")
+    session = first.start("/usr/bin/python3", "-c", PUBLISH_EACH_LINE, stdin=subprocess.PIPE,
+                          env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+    session.popen.stdin.write(b"early\n")
+    session.popen.stdin.flush()
+    local.expect("early")
+    eventually(lambda: first.run("sh", "-c", "find /var/tmp -name 'weft-unsent-*' -cmin +0.02").stdout, "an old marker")
+    remote = subscribe(second, "t", "--json")
+    session.popen.stdin.write(b"late\n")
+    session.popen.stdin.close()
+    assert session.wait() == 0
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mount", ["-t tmpfs none", "--bind -o ro /var/tmp"], ids=["private", "read-only"])
+def test_a_local_subscriber_reports_for_a_publisher_that_cannot_leave_a_marker(cluster, mount):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    local, remote = subscribe(first, "t"), subscribe(second, "t", "--json")
+    first.run("weft", "pub", "--wait", 2, "t", input="before\n")
+    cluster.stop(first)
+    local.expect("weftd has gone")
+    first.run(*sandbox(mount), "weft", "pub", "t", input="meanwhile\n")
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+
+
+@pytest.mark.full
+def test_a_publisher_fails_if_nobody_can_report_its_messages(cluster, scratch):
+    first, _ = cluster.up(2, voters=1)
+    cluster.stop(first)
+    subscribe(first, "t")
+    done = first.run(*sandbox("--bind -o ro /var/tmp"), "weft", "pub", "t", input="meanwhile\n", check=False)
+    assert done.returncode == 1 and "cannot create the marker file" in done.stderr
+    (scratch / "close.c").write_text(CLOSE_IN_SESSION)
+    compile_c(scratch / "close.c", scratch / "close")
+    first.run(*sandbox("--bind -o ro /var/tmp"), scratch / "close")
+
+
+@pytest.mark.full
+def test_a_subscription_that_opens_while_its_weftd_is_down_is_told_of_a_publisher_that_has_closed(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    cluster.stop(second)
+    await_states([first], {"h1": "alive", "h2": "left"})
+    subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    cluster.start(second)
+    assert eventually(lambda: reports(subscriber), "the notice") == [{"topic": "t", **NOTICE}]
+    first.run("weft", "pub", "--wait", 1, "other", input="after\n")
+    bystander.expect("after")
+    assert not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_weftd_remembers_its_publishers_for_a_host_that_it_has_never_met(cluster):
+    first, second = cluster.up(2, "--grace", "1s", voters=1)
+    subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    cluster.stop(second)
+    cluster.restart(first)
+    subscribe(first, "t")
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    eventually(lambda: list(first.directory.rglob("had-published-1-0000080000000000")), "the marker")
+    cluster.restart(first, how=signal.SIGKILL)
+    time.sleep(2)  # the grace time passes
+    cluster.start(second)
+    assert eventually(lambda: reports(subscriber), "the notice") == [{"topic": "t", **NOTICE}]
+    first.run("weft", "pub", "--wait", 1, "other", input="after\n")
+    bystander.expect("after")
+    assert not reports(bystander)
 
 
 @pytest.mark.full
