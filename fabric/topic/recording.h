@@ -47,6 +47,8 @@ void weft__topic_recordings_encode(const struct topic_core *core, struct weft__e
 /* False: it is malformed, or memory is short. */
 bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in,
 				    enum topic_recordings_source source);
+/* Whether an encoded list has a recording for the topic. */
+bool weft__topic_recordings_cover(struct weft__decoder *in, const char *topic);
 /* Empties a list that came from the file. */
 void weft__topic_recordings_drop_saved(struct topic_core *core, enum topic_recordings_source source);
 
@@ -55,6 +57,7 @@ void weft__topic_confirmation_begin(struct topic_core *core, struct topic_stream
 void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream *stream);
 /* A session's bridge has sent a status, or is away. */
 void weft__topic_confirmation_update(struct topic_core *core, bool is_current);
+void weft__topic_confirmation_on_status(struct topic_core *core, struct topic_peer *bridge);
 
 /* announce.c: tells a bridge's sessions that the list has changed. */
 void weft__topic_announce_recordings(struct topic_core *core);
