@@ -50,7 +50,7 @@ static void warn(const struct recording_creation *creation)
 }
 
 /* With a deadline, it waits for the commit. The comparison spares a key that has changed meanwhile. */
-static void save(struct recording_creation *creation, uint64_t deadline_ns)
+static int save(struct recording_creation *creation, uint64_t deadline_ns)
 {
 	const struct weft_config_compare compare = {WEFT_CONFIG_IF_REVISION, creation->path,
 						    .revision = creation->entry->revision};
@@ -59,13 +59,15 @@ static void save(struct recording_creation *creation, uint64_t deadline_ns)
 					.value = weft_value_integer((int64_t)creation->entry->revision)}};
 	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, &compare, 1, ops, creation->has_loss ? 2 : 1, 0};
 
-	if (count_hosts(creation->hosts))
-		ops[0] = (struct weft_config_op){WEFT_CONFIG_SET, creation->path, .value = *creation->hosts};
+	if (!creation->hosts || count_hosts(creation->hosts))
+		ops[0] = (struct weft_config_op){WEFT_CONFIG_SET, creation->path,
+						 .value = creation->hosts ? *creation->hosts
+									  : weft_value_boolean(false)};
 	creation->is_save_due = false;
 	creation->save_ns = replay_now() + QUERY_NS;
 	/* After a failure, the next query finds the key outdated again. */
-	(void)(deadline_ns ? weft_config_commit(creation->control, &txn, deadline_ns, NULL)
-			   : weft_config_commit_async(creation->control, &txn, creation->save_ns, NULL, NULL));
+	return deadline_ns ? weft_config_commit(creation->control, &txn, deadline_ns, NULL)
+			   : weft_config_commit_async(creation->control, &txn, creation->save_ns, NULL, NULL);
 }
 
 static bool has_host(const struct weft_value *hosts, const char *host)
@@ -81,10 +83,16 @@ static bool is_unconfirmed(const struct weft_value *stored, const char *host)
 	return stored->type != WEFT_VALUE_LIST || has_host(stored, host);
 }
 
-/* Nothing is promised until a creator has stored the list of unconfirmed hosts, or could have. */
+/* A creator replaces true with the list of unconfirmed hosts, or with false if it cannot ask them. Then every host's markers count. */
+static bool is_new(const struct recording_creation *creation)
+{
+	return creation->entry && creation->entry->value.type == WEFT_VALUE_BOOLEAN && creation->entry->value.boolean;
+}
+
+/* Nothing is promised until a creator has replaced the key's first value, or could have. */
 static bool is_being_created(const struct recording_creation *creation)
 {
-	return creation->entry && creation->entry->value.type != WEFT_VALUE_LIST && replay_now() < creation->wait_ns;
+	return is_new(creation) && replay_now() < creation->wait_ns;
 }
 
 /* Whether an unconfirmed host has a marker that fits the pattern, is too old to have markers, or has left without an answer. */
@@ -270,8 +278,8 @@ void weft__recording_creation_init(struct recording_creation *creation, const ch
 	recording_loss_path(name, creation->loss_path);
 }
 
-/* deadline_ns: as in save. */
-static void advance(struct recording_creation *creation, struct weft_control *control, uint64_t deadline_ns)
+/* deadline_ns: as in save, whose error it returns. */
+static int advance(struct recording_creation *creation, struct weft_control *control, uint64_t deadline_ns)
 {
 	bool has_all = creation->hosts && !count_hosts(creation->hosts);
 
@@ -283,14 +291,15 @@ static void advance(struct recording_creation *creation, struct weft_control *co
 	}
 	if (creation->state == CREATION_PENDING && creation->hosts && creation->is_save_due &&
 	    (has_all || !is_being_created(creation)))
-		save(creation, deadline_ns);
-	else if (creation->state != CREATION_COMPLETE && !creation->is_querying && replay_now() >= creation->query_ns)
+		return save(creation, deadline_ns);
+	if (creation->state != CREATION_COMPLETE && !creation->is_querying && replay_now() >= creation->query_ns)
 		begin_query(creation);
+	return 0;
 }
 
 void weft__recording_creation_poll(struct recording_creation *creation, struct weft_control *control)
 {
-	advance(creation, control, 0);
+	(void)advance(creation, control, 0);
 }
 
 void weft__recording_creation_close(struct recording_creation *creation)
@@ -303,10 +312,11 @@ void weft__recording_creation_close(struct recording_creation *creation)
 	creation->is_querying = false;
 }
 
-void weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns)
+int weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns)
 {
 	struct recording_creation creation;
 	uint64_t end_ns; /* leaves time to store the unconfirmed hosts */
+	int rc;
 
 	weft__recording_creation_init(&creation, name);
 	end_ns = deadline_ns - MIN((deadline_ns - MIN(deadline_ns, creation.began_ns)) / 4, SAVE_NS / 4);
@@ -315,10 +325,19 @@ void weft__recording_creation_wait(struct weft_control *control, const char *nam
 			creation.has_loss = creation.hosts && count_hosts(creation.hosts);
 			creation.wait_ns = 0;
 		}
-		advance(&creation, control, MIN(replay_now() + SAVE_NS, deadline_ns));
+		rc = advance(&creation, control, MIN(replay_now() + SAVE_NS, deadline_ns));
 		if (creation.state != CREATION_WAITING)
 			break;
 		weft_worker_turn(weft_control_worker(control), replay_now() + POLL_NS);
 	}
+	if (creation.state == CREATION_PENDING && !creation.hosts && is_new(&creation))
+		rc = save(&creation, MIN(replay_now() + SAVE_NS, deadline_ns));
+	/* Without the stored list, the next creator would ignore the markers of the hosts that have returned by then. */
+	if (rc == -WEFT_ECONFLICT || (creation.hosts && !count_hosts(creation.hosts)))
+		rc = 0;
+	if (rc < 0)
+		weft_set_error(-rc, "cannot store which hosts have not confirmed the recording %s, so set it again: %s",
+			       name, weft_last_error());
 	weft__recording_creation_close(&creation);
+	return rc;
 }

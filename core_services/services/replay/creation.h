@@ -34,8 +34,8 @@ void weft__recording_creation_init(struct recording_creation *creation, const ch
 void weft__recording_creation_poll(struct recording_creation *creation, struct weft_control *control);
 /* Before the connection closes. It can be polled again with another. */
 void weft__recording_creation_close(struct recording_creation *creation);
-/* Returns once all hosts have confirmed the recording, or it has logged a warning. */
-void weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns);
+/* Returns once all hosts have confirmed the recording, or it has logged a warning. Errors: those of weft_config_commit. */
+int weft__recording_creation_wait(struct weft_control *control, const char *name, uint64_t deadline_ns);
 /* Gives the key from the member's copy, to be freed. -WEFT_ENOENT: the recording with that creation revision is not pending. */
 int weft__recording_pending_fetch(struct weft_control *control, const char *name, uint64_t created,
 				  struct weft_config_entry **out);

@@ -147,7 +147,10 @@ static void read_confirmation(struct recorder_membership *membership)
 	char buffer[4096];
 	int rc = weft_config_get(membership->control, RECORDINGS_NAMESPACE, creation->path, WEFT_CONFIG_STALE, buffer,
 				 sizeof buffer, &entry);
-	bool has_hosts = (rc == 0 ? entry.value.type == WEFT_VALUE_LIST : rc != -WEFT_ENOENT) &&
+	/* A recorder reports that it is ready before the store has its list. */
+	bool is_storing = creation->state == CREATION_PENDING && creation->hosts &&
+			  weft_value_at(creation->hosts, 0).type == WEFT_VALUE_STRING;
+	bool has_hosts = (rc == 0 ? entry.value.type == WEFT_VALUE_LIST || is_storing : rc != -WEFT_ENOENT) &&
 			 creation->state != CREATION_COMPLETE;
 
 	if (rc == 0 && entry.created != membership->pending_created) {

@@ -244,9 +244,7 @@ int weft_recording_set(struct weft_control *control, const char *name, const cha
 	const struct recording_change change = {name, pattern, copies, .may_create = true, .sets_copies = true};
 	int rc = weft__replay_check_pattern(pattern) ?: weft__recording_change(control, &change, deadline_ns);
 
-	if (rc == 0)
-		weft__recording_creation_wait(control, name, deadline_ns);
-	return rc;
+	return rc ?: weft__recording_creation_wait(control, name, deadline_ns);
 }
 
 int weft_recording_forget(struct weft_control *control, const char *name, uint64_t recorder, uint64_t deadline_ns)
