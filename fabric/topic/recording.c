@@ -5,7 +5,7 @@
 #include <weft_internal/replay_topics.h>
 
 #define SAVED_LIST_ADVICE \
-	", and a weftd that this user can reach; if the cluster is gone, delete /var/tmp/weft-recordings-*"
+	", and a weftd that this user can reach; if the cluster is gone, delete /var/tmp/weft-recordings-* and /var/cache/weft-topics"
 
 /* ---- receipts ---- */
 

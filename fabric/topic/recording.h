@@ -15,7 +15,7 @@
 #define TOPIC_RECORDERS_WAIT_NS UINT64_C(30000000000) /* for a recording that has too few recorders */
 #define TOPIC_UNCONFIRMED_TEXT                                                                                           \
 	"a new recording may lack the messages, because this host's weftd is down or has no leader: see `weft status`, " \
-	"and publish them again; if the cluster is gone, delete /var/tmp/weft-recordings-*"
+	"and publish them again; if the cluster is gone, delete /var/tmp/weft-recordings-* and /var/cache/weft-topics"
 
 struct topic_receipt {
 	uint64_t recording, recorder;

@@ -12,7 +12,8 @@
 #include <weft/errors.h>
 #include <weft_internal/replace_file.h>
 
-#define SHARED_DIR "/var/tmp"           /* any user can write there, and it survives a reboot */
+#define SHARED_DIR SAVED_RECORDINGS_SHARED_DIR
+#define SERVICE_DIR SAVED_RECORDINGS_SERVICE_DIR
 #define SYSTEM_DATA_DIR "/var/lib/weft" /* its owner runs the system's weftd */
 #define LIST "recordings"
 #define MARKERS "unrecorded"
@@ -62,13 +63,22 @@ static void runtime_path(const char *kind, uint64_t domain, const char *dir, cha
 	snprintf(out, PATH_BYTES, "%s/@%016" PRIx64 "@%s", dir, domain, kind);
 }
 
+/* Nothing cleans that directory, so other users' daemons keep out of it. */
+static bool owns_service_dir(void)
+{
+	struct stat dir;
+
+	return stat(SERVICE_DIR, &dir) == 0 && dir.st_uid == geteuid();
+}
+
 /* The next file of that type with that prefix. */
-static bool next_shared(DIR *shared, const char *prefix, mode_t type, char path[PATH_BYTES], struct stat *file)
+static bool next_shared(DIR *shared, const char *shared_dir, const char *prefix, mode_t type, char path[PATH_BYTES],
+			struct stat *file)
 {
 	for (const struct dirent *entry; shared && (entry = readdir(shared));) {
 		if (strncmp(entry->d_name, prefix, strlen(prefix)) != 0)
 			continue;
-		snprintf(path, PATH_BYTES, SHARED_DIR "/%s", entry->d_name);
+		snprintf(path, PATH_BYTES, "%s/%s", shared_dir, entry->d_name);
 		if (lstat(path, file) == 0 && (file->st_mode & S_IFMT) == type)
 			return true;
 	}
@@ -116,25 +126,25 @@ static int create(char *draft, const char *path, const void *data, size_t len_by
 	return rc;
 }
 
-static int write_shared(const char *prefix, const void *data, size_t len_bytes)
+static int write_shared(const char *shared_dir, const char *prefix, const void *data, size_t len_bytes)
 {
 	char newest[PATH_BYTES] = "", path[PATH_BYTES];
-	DIR *shared = opendir(SHARED_DIR);
+	DIR *shared = opendir(shared_dir);
 	bool is_saved = !len_bytes;
 	struct stat file;
 	int rc = 0;
 
-	while (!is_saved && next_shared(shared, prefix, S_IFREG, newest, &file))
+	while (!is_saved && next_shared(shared, shared_dir, prefix, S_IFREG, newest, &file))
 		is_saved = file.st_uid == geteuid() && touch_if_equal(newest, data, len_bytes);
 	if (!is_saved) {
-		snprintf(newest, sizeof newest, SHARED_DIR "/%sXXXXXX", prefix);
+		snprintf(newest, sizeof newest, "%s/%sXXXXXX", shared_dir, prefix);
 		rc = create(newest, newest, data, len_bytes);
 		is_saved = rc == 0;
 	}
 	if (!shared)
 		return rc;
 	rewinddir(shared);
-	while (is_saved && next_shared(shared, prefix, S_IFREG, path, &file))
+	while (is_saved && next_shared(shared, shared_dir, prefix, S_IFREG, path, &file))
 		if (file.st_uid == geteuid() && strcmp(path, newest) != 0)
 			rc = delete_file(path) ?: rc;
 	closedir(shared);
@@ -151,9 +161,14 @@ static int write_runtime(const char *path, const void *data, size_t len_bytes)
 	return touch_if_equal(path, data, len_bytes) ? 0 : create(draft, path, data, len_bytes);
 }
 
+enum place { IN_SHARED_DIR, IN_SERVICE_DIR, IN_RUNTIME_DIR };
+
+static const char *const shared_dirs[] = {[IN_SHARED_DIR] = SHARED_DIR, [IN_SERVICE_DIR] = SERVICE_DIR};
+
 /* Iterates over a domain's directories of markers. A container sees only the last, and only the others outlast a reboot. */
 struct marker_dirs {
 	DIR *shared;
+	enum place place; /* of the current one */
 	char prefix[PREFIX_BYTES], runtime[PATH_BYTES];
 	DIR *current;
 	char path[PATH_BYTES];
@@ -187,12 +202,14 @@ static bool next_marker_dir(struct marker_dirs *dirs)
 
 	if (dirs->current)
 		closedir(dirs->current);
-	while (next_shared(dirs->shared, dirs->prefix, S_IFDIR, dirs->path, &file))
-		if (open_marker_dir(dirs))
-			return true;
-	if (dirs->shared)
-		closedir(dirs->shared);
-	dirs->shared = NULL;
+	while (dirs->place != IN_RUNTIME_DIR) {
+		while (next_shared(dirs->shared, shared_dirs[dirs->place], dirs->prefix, S_IFDIR, dirs->path, &file))
+			if (open_marker_dir(dirs))
+				return true;
+		if (dirs->shared)
+			closedir(dirs->shared);
+		dirs->shared = ++dirs->place == IN_SERVICE_DIR ? opendir(SERVICE_DIR) : NULL;
+	}
 	memcpy(dirs->path, dirs->runtime, PATH_BYTES);
 	*dirs->runtime = '\0';
 	return *dirs->path && open_marker_dir(dirs);
@@ -241,13 +258,11 @@ bool weft__unrecorded_markers_add(uint64_t domain, const char *dir, uint64_t fil
 bool weft__unrecorded_markers_have_dirs(uint64_t domain, const char *dir)
 {
 	struct marker_dirs dirs;
-	bool has_shared = false, has_runtime = !*dir;
+	bool is_done[] = {[IN_SERVICE_DIR] = !owns_service_dir(), [IN_RUNTIME_DIR] = !*dir};
 
-	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);) {
-		has_shared |= dirs.is_own && dirs.shared;
-		has_runtime |= dirs.is_own && !dirs.shared;
-	}
-	return has_shared && has_runtime;
+	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);)
+		is_done[dirs.place] |= dirs.is_own;
+	return is_done[IN_SHARED_DIR] && is_done[IN_SERVICE_DIR] && is_done[IN_RUNTIME_DIR];
 }
 
 static void delete_marker_dirs(uint64_t domain, const char *dir)
@@ -267,7 +282,7 @@ static int create_marker_dirs(uint64_t domain, const char *dir)
 {
 	char runtime[PATH_BYTES], shared[PATH_BYTES];
 	struct marker_dirs dirs;
-	bool has_shared = false;
+	bool is_done[IN_RUNTIME_DIR + 1] = {[IN_SERVICE_DIR] = !owns_service_dir()};
 	int rc = 0;
 
 	runtime_path(MARKERS, domain, dir, runtime);
@@ -276,13 +291,15 @@ static int create_marker_dirs(uint64_t domain, const char *dir)
 	for (begin_marker_dirs(&dirs, domain, dir); next_marker_dir(&dirs);) {
 		if (!dirs.is_own)
 			continue;
-		has_shared |= strcmp(dirs.path, runtime) != 0;
+		is_done[dirs.place] = true;
 		if (fchmod(dirfd(dirs.current), MARKERS_MODE) < 0 || futimens(dirfd(dirs.current), NULL) < 0)
 			rc = failed("change", dirs.path);
 	}
-	snprintf(shared, sizeof shared, SHARED_DIR "/%sXXXXXX", dirs.prefix);
-	if (!has_shared && (!mkdtemp(shared) || chmod(shared, MARKERS_MODE) < 0))
-		rc = failed("create", shared);
+	for (enum place place = 0; place < IN_RUNTIME_DIR; place++) {
+		snprintf(shared, sizeof shared, "%s/%sXXXXXX", shared_dirs[place], dirs.prefix);
+		if (!is_done[place] && (!mkdtemp(shared) || chmod(shared, MARKERS_MODE) < 0))
+			rc = failed("create", shared);
+	}
 	return rc;
 }
 
@@ -295,7 +312,9 @@ int weft__saved_recordings_write(uint64_t domain, const char *dir, const void *d
 		delete_marker_dirs(domain, dir);
 	shared_prefix(LIST, domain, dir, prefix);
 	runtime_path(LIST, domain, dir, path);
-	rc = write_shared(prefix, data, len_bytes) ?: rc;
+	rc = write_shared(SHARED_DIR, prefix, data, len_bytes) ?: rc;
+	if (owns_service_dir())
+		rc = write_shared(SERVICE_DIR, prefix, data, len_bytes) ?: rc;
 	return (*dir ? write_runtime(path, data, len_bytes) : 0) ?: rc;
 }
 
@@ -319,20 +338,18 @@ static bool is_trusted(const struct stat *file, const uint32_t *uids, unsigned i
 	       (stat(SYSTEM_DATA_DIR, &data_dir) == 0 && file->st_uid == data_dir.st_uid);
 }
 
-int weft__saved_recordings_open(uint64_t domain, const char *dir, const uint32_t *uids, unsigned int uid_count,
-				char path[PATH_BYTES])
+int weft__saved_recordings_open_in(const char *shared_dir, uint64_t domain, const char *dir, const uint32_t *uids,
+				   unsigned int uid_count, char path[PATH_BYTES])
 {
 	char prefix[PREFIX_BYTES], candidate[PATH_BYTES];
 	struct stat file, newest = {.st_mtime = -1};
-	DIR *shared;
+	DIR *shared = opendir(shared_dir);
 	int fd;
 
-	runtime_path(LIST, domain, dir, path);
-	fd = *dir ? open(path, OPEN_FLAGS) : -1;
-	if (fd >= 0 || !(shared = opendir(SHARED_DIR)))
-		return fd;
+	if (!shared)
+		return -1;
 	shared_prefix(LIST, domain, dir, prefix);
-	while (next_shared(shared, prefix, S_IFREG, candidate, &file)) {
+	while (next_shared(shared, shared_dir, prefix, S_IFREG, candidate, &file)) {
 		if (!(file.st_mode & S_IROTH) || file.st_mtime <= newest.st_mtime ||
 		    !is_trusted(&file, uids, uid_count))
 			continue;
@@ -345,4 +362,16 @@ int weft__saved_recordings_open(uint64_t domain, const char *dir, const uint32_t
 		return fd;
 	close(fd); /* it was deleted meanwhile, and another user has taken the name */
 	return -1;
+}
+
+int weft__saved_recordings_open(uint64_t domain, const char *dir, const uint32_t *uids, unsigned int uid_count,
+				char path[PATH_BYTES])
+{
+	int fd;
+
+	runtime_path(LIST, domain, dir, path);
+	fd = *dir ? open(path, OPEN_FLAGS) : -1;
+	for (enum place place = 0; fd < 0 && place < IN_RUNTIME_DIR; place++)
+		fd = weft__saved_recordings_open_in(shared_dirs[place], domain, dir, uids, uid_count, path);
+	return fd;
 }

@@ -23,11 +23,11 @@
 #define TICK_MS 20
 #define RENEW_MS 20 /* a session renews a marker at most this often */
 #define VERSION "1"
-#define SHARED_DIR "/var/tmp"
 
 /* The markers of one domain. A name is the prefix, two digits for the bit, and a random end, or another user could take it first. */
 struct markers {
 	char prefix[48];
+	char list_dir[PATH_BYTES]; /* where the saved recordings are */
 	struct timespec time;
 	DIR *dir;
 	/* The one that next_marker has found. */
@@ -36,11 +36,14 @@ struct markers {
 	unsigned int bit;
 };
 
-/* False: no weftd has saved its recordings here. */
-static bool markers_init(struct markers *markers, const struct topic_domain *domain)
+/* False: no weftd has saved its recordings in shared_dir, or anywhere if that is NULL. */
+static bool markers_init(struct markers *markers, const struct topic_domain *domain, const char *shared_dir)
 {
 	char path[PATH_BYTES];
-	int fd = weft__saved_recordings_open(domain->id, domain->dir, domain->uids, domain->uid_count, path);
+	int fd = shared_dir
+			 ? weft__saved_recordings_open_in(shared_dir, domain->id, domain->dir, domain->uids,
+							  domain->uid_count, path)
+			 : weft__saved_recordings_open(domain->id, domain->dir, domain->uids, domain->uid_count, path);
 	struct stat list;
 	bool has_list = fd >= 0 && fstat(fd, &list) == 0;
 
@@ -49,6 +52,7 @@ static bool markers_init(struct markers *markers, const struct topic_domain *dom
 	if (!has_list)
 		return false;
 	*markers = (struct markers){.time = list.st_mtim};
+	memcpy(markers->list_dir, path, strrchr(path, '/') - path);
 	/* In the shared directory, the list's name also tells network namespaces apart. */
 	(void)snprintf(markers->prefix, sizeof markers->prefix, "weft-unsent-" VERSION "-%016" PRIx64 "-",
 		       *domain->dir ? domain->id
@@ -90,7 +94,7 @@ static uint64_t mark(struct markers *markers, const char *dir, uint64_t filter)
 	if (markers->dir)
 		closedir(markers->dir);
 	for (; filter; filter &= filter - 1) {
-		char path[PATH_BYTES];
+		char path[2 * PATH_BYTES];
 		int fd;
 
 		(void)snprintf(path, sizeof path, "%s/%s%02d-XXXXXX", dir, markers->prefix, __builtin_ctzll(filter));
@@ -103,18 +107,20 @@ static uint64_t mark(struct markers *markers, const char *dir, uint64_t filter)
 	return failed;
 }
 
-static const char *dir_of(const struct topic_domain *domain)
+static const char *dir_of(const struct markers *markers, const struct topic_domain *domain)
 {
-	return *domain->user_dir.path ? domain->user_dir.path : *domain->dir ? domain->dir : SHARED_DIR;
+	return *domain->user_dir.path ? domain->user_dir.path : *domain->dir ? domain->dir : markers->list_dir;
 }
 
 void weft__topic_unsent_init(struct topic_endpoint *endpoint)
 {
-	const char *dir = dir_of(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain);
+	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
+	struct markers markers;
 
 	weft__topic_recordings_load(endpoint);
-	if (endpoint->core.list.is_saved)
-		weft__topic_loss_on_bridge_down(&endpoint->core, faccessat(AT_FDCWD, dir, W_OK, AT_EACCESS) == 0);
+	if (endpoint->core.list.is_saved && markers_init(&markers, domain, NULL))
+		weft__topic_loss_on_bridge_down(&endpoint->core,
+						faccessat(AT_FDCWD, dir_of(&markers, domain), W_OK, AT_EACCESS) == 0);
 }
 
 bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
@@ -128,8 +134,8 @@ bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
 		endpoint->marked_ns = now_ns;
 	}
 	filter &= ~endpoint->marked;
-	if (filter && markers_init(&markers, domain) && mark(&markers, dir_of(domain), filter)) {
-		weft_log(WEFT_LOG_WARN, "fallback", "cannot create the marker file %s/%s*", dir_of(domain),
+	if (filter && markers_init(&markers, domain, NULL) && mark(&markers, dir_of(&markers, domain), filter)) {
+		weft_log(WEFT_LOG_WARN, "fallback", "cannot create the marker file %s/%s*", dir_of(&markers, domain),
 			 markers.prefix);
 		return false;
 	}
@@ -197,9 +203,11 @@ void weft__topic_unsent_load(struct topic_endpoint *endpoint)
 		char dir[WEFT__LOCAL_PATH_BYTES];
 		struct markers markers;
 
-		if (!markers_init(&markers, domain))
+		if (!*domain->dir && markers_init(&markers, domain, SAVED_RECORDINGS_SERVICE_DIR))
+			load(core, domain, &markers, markers.list_dir);
+		if (!markers_init(&markers, domain, *domain->dir ? NULL : SAVED_RECORDINGS_SHARED_DIR))
 			continue;
-		load(core, domain, &markers, *domain->dir ? domain->dir : SHARED_DIR);
+		load(core, domain, &markers, *domain->dir ? domain->dir : markers.list_dir);
 		for (unsigned int i = 1; *domain->dir && i < domain->uid_count; i++) {
 			weft__local_user_path(dir, domain->dir, domain->uids[i]);
 			load(core, domain, &markers, dir);

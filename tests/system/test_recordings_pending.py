@@ -9,7 +9,7 @@ import pytest
 
 from harness import eventually
 from repair_helpers import weft
-from replay_helpers import drain, join, reopen_upgrade, store
+from replay_helpers import drain, join, record, reopen_upgrade, store
 from topic_helpers import publish, subscribe
 
 pytestmark = pytest.mark.full
@@ -139,6 +139,33 @@ def test_weftd_leaves_the_marker_for_a_publisher_with_a_private_tmp(cluster, net
     eventually(lambda: LOSS in first.run(*REPLAY).stderr)
 
 
+def test_the_packaged_weftd_saves_its_list_where_a_private_tmp_does_not_hide_it(cluster):
+    first, second = cluster.up(2, "--grace", "1s", voters=1)
+    second.run("sh", "-ec", "mount -t tmpfs none /var/cache; mkdir -m 1777 /var/cache/weft-topics")
+    join(first)
+    cluster.restart(second)
+    eventually(lambda: second.run("find", "/var/cache", "-name", "weft-recordings-*").stdout)
+    subscribe(second, ">")
+    cluster.stop(second)
+    assert second.run(*PRIVATE_TMP, "weft", "pub", "--timeout", "1s", "t.a", input="1\n", check=False).returncode != 0
+    record(first, "--name", "other", pattern="u.>", directory="other")
+    second.run(*PRIVATE_TMP, "weft", "pub", "u.a", input="lost\n")
+    cluster.start(second)
+    eventually(lambda: LOSS in first.run("weft", "sub", "--until-caught-up", "u.>").stderr)
+
+
+def test_creation_fails_if_it_cannot_store_the_unconfirmed_hosts(cluster):
+    first, second, third = cluster.up(3, "--election-timeout", "2s")
+    cluster.stop(third)
+    creator = first.start(*CREATE)
+    eventually(lambda: "orders" in second.run("weft", "config", "ls", "-n", "weft.recordings").stdout)
+    cluster.kill(second)
+    if creator.wait() == 0:  # it has stored them before the kill
+        cluster.start(second)
+        eventually(lambda: third.name in first.run("weft", "config", "get", "-n", "weft.recordings", "orders/pending",
+                                                   check=False).stdout)
+
+
 def test_a_host_that_has_lost_its_markers_reports_a_possible_loss(cluster):
     first, second = cluster.up(2, voters=1)
     subscribe(second, "t.a")
@@ -217,4 +244,22 @@ def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
     assert "runs no overlay" in second.run(*CREATE).stderr
     join(first)
     store(first, "t.a", "1\n")
-    assert first.run(*REPLAY).stdout == "1\n"
+    done = first.run(*REPLAY)  # what that host publishes is never recorded
+    warning, = done.stderr.splitlines()
+    assert warning.endswith("a host has not confirmed the recording of t.>, so its messages may be missing: "
+                            "see `weft topics recordings ls`")
+    assert done.stdout == "1\n" and unconfirmed(first) == [second.name]
+
+
+def test_a_loss_is_reported_also_if_the_creator_could_not_ask_the_hosts(cluster):
+    first, second, third = cluster.up(3, voters=1)
+    subscribe(third, "t.a")
+    cluster.stop(third)
+    cluster.restart(second, "--overlay", "off", "--enrollment=")
+    second.await_cluster()
+    assert "runs no overlay" in second.run(*CREATE).stderr
+    third.run("weft", "pub", "t.a", input="lost\n")
+    cluster.start(third)
+    third.await_cluster()
+    join(first)
+    eventually(lambda: LOSS in first.run(*REPLAY).stderr)

@@ -15,6 +15,10 @@ from topic_helpers import subscribe
 WILLS_MAX = 64
 DOWNTIME = 1
 NOTICE = {"publisher": "0" * 16, "sequence": 1, "missed": None}
+PRIVATE = "mount -t tmpfs none /var/tmp"
+READ_ONLY = "mount --rbind /var/tmp /var/tmp; mount -o remount,bind,ro /var/tmp"
+# A publisher that cannot leave an unrecorded marker fails before it needs the other kind.
+ONLY_UNRECORDED = 'for dir in /var/tmp/weft-unrecorded-*; do mount --bind "$dir" "$dir"; done; ' + READ_ONLY
 CLOSE_IN_SESSION = """
 #include <weft/topic.h>
 int main(void)
@@ -47,8 +51,8 @@ def markers(host):
     return list(host.directory.rglob("had-absent-*"))
 
 
-def sandbox(mount):
-    return "unshare", "--mount", "sh", "-c", f'mount {mount} /var/tmp && exec "$@"', "-"
+def sandbox(script):
+    return "unshare", "--mount", "sh", "-ec", f'{script}; exec "$@"', "-"
 
 
 def check_exit(publishing, subscribing, program):
@@ -154,6 +158,21 @@ def test_a_publisher_without_weftd_leaves_a_marker_for_the_next_one(cluster):
 
 
 @pytest.mark.full
+def test_a_publisher_with_a_private_tmp_leaves_its_marker_for_the_packaged_weftd(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    first.run("sh", "-ec", "mount -t tmpfs none /var/cache; mkdir -m 1777 /var/cache/weft-topics")
+    cluster.restart(first)
+    eventually(lambda: first.run("find", "/var/cache", "-name", "weft-recordings-*").stdout)
+    remote = subscribe(second, "t", "--json")
+    cluster.stop(first)
+    local = subscribe(first, "t", "--count", 1)
+    first.run(*sandbox(PRIVATE), "weft", "pub", "t", input="meanwhile\n")
+    assert local.wait() == 0
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+
+
+@pytest.mark.full
 def test_a_long_lived_session_renews_its_marker_for_a_younger_subscription(cluster):
     first, second = cluster.up(2, "--grace", "10m", voters=1)
     cluster.stop(first)
@@ -173,7 +192,7 @@ def test_a_long_lived_session_renews_its_marker_for_a_younger_subscription(clust
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("mount", ["-t tmpfs none", "--bind -o ro /var/tmp"], ids=["private", "read-only"])
+@pytest.mark.parametrize("mount", [PRIVATE, ONLY_UNRECORDED], ids=["private", "read-only"])
 def test_a_local_subscriber_reports_for_a_publisher_that_cannot_leave_a_marker(cluster, mount):
     first, second = cluster.up(2, "--grace", "10m", voters=1)
     local, remote = subscribe(first, "t"), subscribe(second, "t", "--json")
@@ -186,15 +205,17 @@ def test_a_local_subscriber_reports_for_a_publisher_that_cannot_leave_a_marker(c
 
 
 @pytest.mark.full
-def test_a_publisher_fails_if_nobody_can_report_its_messages(cluster, scratch):
+@pytest.mark.parametrize("mount, warning", [(ONLY_UNRECORDED, "cannot create the marker file"),
+                                            (READ_ONLY, "a new recording may lack")], ids=["unsent", "unrecorded"])
+def test_a_publisher_fails_if_nobody_can_report_its_messages(cluster, scratch, mount, warning):
     first, _ = cluster.up(2, voters=1)
     cluster.stop(first)
     subscribe(first, "t")
-    done = first.run(*sandbox("--bind -o ro /var/tmp"), "weft", "pub", "t", input="meanwhile\n", check=False)
-    assert done.returncode == 1 and "cannot create the marker file" in done.stderr
+    done = first.run(*sandbox(mount), "weft", "pub", "t", input="meanwhile\n", check=False)
+    assert done.returncode == 1 and warning in done.stderr
     (scratch / "close.c").write_text(CLOSE_IN_SESSION)
     compile_c(scratch / "close.c", scratch / "close")
-    first.run(*sandbox("--bind -o ro /var/tmp"), scratch / "close")
+    first.run(*sandbox(mount), scratch / "close")
 
 
 @pytest.mark.full
