@@ -241,8 +241,8 @@ def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
     first, second = cluster.up(2, voters=1)
     cluster.restart(second, "--overlay", "off", "--enrollment=")
     second.await_cluster()
-    assert "runs no overlay" in second.run(*CREATE).stderr
     join(first)
+    assert "runs no overlay" in second.run(*CREATE).stderr
     store(first, "t.a", "1\n")
     done = first.run(*REPLAY)  # what that host publishes is never recorded
     warning, = done.stderr.splitlines()
