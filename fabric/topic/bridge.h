@@ -38,6 +38,7 @@ struct topic_host {
 	bool is_added;     /* the protocol knows the peer */
 	bool repairs_acks; /* it asks again when a relayed acknowledgement arrives after a direct one */
 	bool is_expired;   /* from the member table; after its grace time it is freed, unless it has subscribers */
+	bool has_left;     /* as the member table last said */
 	enum topic_reach reach;
 	char name[WEFT_NAME_MAX + 1], addresses[TOPIC_ADDRESSES_BYTES];
 
@@ -163,6 +164,8 @@ void weft__topic_hosts_clear(struct topic_hosts *hosts);
 
 /* Gives a host that has just been added a loss notice, if a previous bridge has left its marker. */
 void weft__topic_marker_load(struct topic_host *host);
+/* Once, when the data directory is known. */
+void weft__topic_published_load(struct weft_topic_bridge *bridge);
 /* Creates or deletes the host's marker. has_streams: the bridge has any, which it may be keeping for the host. */
 void weft__topic_marker_update(struct topic_host *host, bool has_streams);
 

@@ -29,7 +29,7 @@ struct connection {
 	struct {
 		unsigned int sent, kept; /* since they were last revoked: ours, and the session's */
 		struct topic_will *first;
-		bool is_for_all;
+		uint64_t sent_filter, kept_filter; /* of the wills for all publishers; 0: there is none */
 	} wills;
 	char name[2 * WEFT_NAME_MAX + 2];
 };
@@ -69,6 +69,12 @@ void weft__topic_startup_timed_out(struct weft_timer *timer, void *user);
 void weft__topic_discovery_probe(struct weft_timer *timer, void *user);
 bool weft__topic_discovery_holds(const struct topic_core *core, const struct topic_stream *stream);
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream);
+/*
+ * Interest takes the sockets, and messages can overtake it on the channel. So a session announces its subscriptions before it
+ * publishes, and reads the other sessions' sockets before it opens a publisher. The latter uses the endpoint's input buffer.
+ */
+void weft__topic_announce_now(struct topic_endpoint *endpoint);
+void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint);
 
 /* ---- will.c ---- */
 
@@ -80,6 +86,19 @@ void weft__topic_wills_poll(struct topic_endpoint *endpoint);
 void weft__topic_will_receive(struct connection *connection, const void *frame, size_t len_bytes);
 void weft__topic_wills_execute(struct connection *connection);
 void weft__topic_wills_free(struct connection *connection);
+
+/* ---- unsent.c ---- */
+
+/* For a session that has found no bridge, before its first status. */
+void weft__topic_unsent_init(struct topic_endpoint *endpoint);
+/*
+ * Both tell the next bridge of messages that have not left the host: those of a closed stream, and those of a loss filter's topics.
+ * False: nobody will tell it.
+ */
+bool weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream);
+bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter);
+/* For a bridge, before it saves the recordings for the first time: turns the markers into loss notices. */
+void weft__topic_unsent_load(struct topic_endpoint *endpoint);
 
 /* ---- snapshot.c ---- */
 

@@ -466,6 +466,8 @@ void weft__topic_endpoint_stop(struct topic_endpoint *endpoint)
 	weft__topic_wills_poll(endpoint);
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		weft__topic_connection_close(CONNECTION(link));
+	if (endpoint->absent_bridge.loss.is_due)
+		(void)weft__topic_unsent_mark(endpoint, endpoint->absent_bridge.loss.notice.filter);
 	if (topic_is_away(&endpoint->absent_bridge))
 		weft__topic_peer_remove(&endpoint->core, &endpoint->absent_bridge);
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {

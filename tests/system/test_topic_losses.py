@@ -2,17 +2,44 @@
 """A subscriber is told of a loss also where it has never heard of the publisher."""
 import json
 import signal
+import subprocess
+import time
 
 import pytest
 
-from cluster import await_states
-from harness import eventually
+from cluster import all_alive, await_states
+from harness import BUILD, compile_c, eventually
 from replay_helpers import record, store
 from topic_helpers import subscribe
 
 WILLS_MAX = 64
 DOWNTIME = 1
 NOTICE = {"publisher": "0" * 16, "sequence": 1, "missed": None}
+PRIVATE = "mount -t tmpfs none /var/tmp"
+READ_ONLY = "mount --rbind /var/tmp /var/tmp; mount -o remount,bind,ro /var/tmp"
+# A publisher that cannot leave an unrecorded marker fails before it needs the other kind.
+ONLY_UNRECORDED = 'for dir in /var/tmp/weft-unrecorded-*; do mount --bind "$dir" "$dir"; done; ' + READ_ONLY
+CLOSE_IN_SESSION = """
+#include <weft/topic.h>
+int main(void)
+{
+    struct weft_topics *topics;
+    struct weft_publisher *publisher;
+
+    if (weft_topics_open(NULL, NULL, NULL, &topics) || weft_publisher_open(topics, "t", NULL, &publisher) ||
+        weft_publish(publisher, "1", 1))
+        return 2;
+    return weft_publisher_close(&publisher) != -WEFT_EUNREACHABLE || weft_topics_close(&topics);
+}
+"""
+PUBLISH_EACH_LINE = """
+import sys, weft
+with weft.Node() as node:
+    for line in sys.stdin:
+        with node.publisher("t") as publisher:
+            publisher.publish(line.encode())
+            publisher.flush()
+"""
 
 
 def reports(subscriber):
@@ -24,9 +51,14 @@ def markers(host):
     return list(host.directory.rglob("had-absent-*"))
 
 
+def sandbox(script):
+    return "unshare", "--mount", "sh", "-ec", f'{script}; exec "$@"', "-"
+
+
 def check_exit(publishing, subscribing, program):
     first, last = (subscribe(subscribing, f"many.{number}", "--json") for number in (0, WILLS_MAX))
-    for topic in "many.0", f"many.{WILLS_MAX}":
+    bystander = subscribe(subscribing, "other", "--json")
+    for topic in "many.0", f"many.{WILLS_MAX}", "other":
         publishing.run("weft", "pub", "--wait", 1, topic, input="closes\n")
     publishing.run(program("many_topics"), "close", WILLS_MAX + 1)
     publishing.run(program("many_topics"), "exit", 1)
@@ -37,6 +69,9 @@ def check_exit(publishing, subscribing, program):
     assert not reports(last)
     publishing.run(program("many_topics"), "exit", WILLS_MAX + 1)
     assert eventually(lambda: reports(last), "the notice") == [{"topic": f"many.{WILLS_MAX}", **NOTICE}]
+    publishing.run("weft", "pub", "other", input="later\n")
+    bystander.expect("later")
+    assert not reports(bystander)
 
 
 def test_a_publisher_that_exits_before_its_first_offer_is_reported(host, program):
@@ -102,6 +137,136 @@ def test_a_local_subscriber_reports_what_was_published_without_weftd(cluster, to
     first.run("weft", "pub", "--wait", 2, "other", input="after\n")
     bystander.expect("after")
     assert not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_publisher_without_weftd_leaves_a_marker_for_the_next_one(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    remote, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    cluster.stop(first)
+    local = subscribe(first, "t", "--count", 1)
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    assert local.wait() == 0
+    first.run("sh", "-c", "test -f /var/tmp/weft-unsent-1-????????????????-43-??????")  # later versions must read it
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+    cluster.restart(first)
+    for topic, subscriber in ("t", remote), ("other", bystander):
+        first.run("weft", "pub", "--wait", 1, topic, input="after\n")
+        subscriber.expect("after")
+    assert len(reports(remote)) == 1 and not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_publisher_with_a_private_tmp_leaves_its_marker_for_the_packaged_weftd(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    first.run("sh", "-ec", "mount -t tmpfs none /var/cache; mkdir -m 1777 /var/cache/weft-topics")
+    cluster.restart(first)
+    eventually(lambda: first.run("find", "/var/cache", "-name", "weft-recordings-*").stdout)
+    remote = subscribe(second, "t", "--json")
+    cluster.stop(first)
+    local = subscribe(first, "t", "--count", 1)
+    first.run(*sandbox(PRIVATE), "weft", "pub", "t", input="meanwhile\n")
+    assert local.wait() == 0
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+
+
+@pytest.mark.full
+def test_a_long_lived_session_renews_its_marker_for_a_younger_subscription(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    cluster.stop(first)
+    local = subscribe(first, "t")
+    session = first.start("/usr/bin/python3", "-c", PUBLISH_EACH_LINE, stdin=subprocess.PIPE,
+                          env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+    session.popen.stdin.write(b"early\n")
+    session.popen.stdin.flush()
+    local.expect("early")
+    eventually(lambda: first.run("sh", "-c", "find /var/tmp -name 'weft-unsent-*' -cmin +0.02").stdout, "an old marker")
+    remote = subscribe(second, "t", "--json")
+    session.popen.stdin.write(b"late\n")
+    session.popen.stdin.close()
+    assert session.wait() == 0
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mount", [PRIVATE, ONLY_UNRECORDED], ids=["private", "read-only"])
+def test_a_local_subscriber_reports_for_a_publisher_that_cannot_leave_a_marker(cluster, mount):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    local, remote = subscribe(first, "t"), subscribe(second, "t", "--json")
+    first.run("weft", "pub", "--wait", 2, "t", input="before\n")
+    cluster.stop(first)
+    local.expect("weftd has gone")
+    first.run(*sandbox(mount), "weft", "pub", "t", input="meanwhile\n")
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mount, warning", [(ONLY_UNRECORDED, "cannot create the marker file"),
+                                            (READ_ONLY, "a new recording may lack")], ids=["unsent", "unrecorded"])
+def test_a_publisher_fails_if_nobody_can_report_its_messages(cluster, scratch, mount, warning):
+    first, _ = cluster.up(2, voters=1)
+    cluster.stop(first)
+    subscribe(first, "t")
+    done = first.run(*sandbox(mount), "weft", "pub", "t", input="meanwhile\n", check=False)
+    assert done.returncode == 1 and warning in done.stderr
+    (scratch / "close.c").write_text(CLOSE_IN_SESSION)
+    compile_c(scratch / "close.c", scratch / "close")
+    first.run(*sandbox(mount), scratch / "close")
+
+
+@pytest.mark.full
+def test_a_subscription_that_opens_while_its_weftd_is_down_is_told_of_a_publisher_that_has_closed(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    cluster.stop(second)
+    await_states([first], {"h1": "alive", "h2": "left"})
+    subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    cluster.start(second)
+    assert eventually(lambda: reports(subscriber), "the notice") == [{"topic": "t", **NOTICE}]
+    first.run("weft", "pub", "--wait", 1, "other", input="after\n")
+    bystander.expect("after")
+    assert not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_weftd_remembers_its_publishers_for_a_host_that_it_has_never_met(cluster):
+    first, second = cluster.up(2, "--grace", "1s", voters=1)
+    subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    cluster.stop(second)
+    cluster.restart(first)
+    subscribe(first, "t")
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    eventually(lambda: list(first.directory.rglob("had-published-1-0000080000000000")), "the marker")
+    cluster.restart(first, how=signal.SIGKILL)
+    time.sleep(2)  # the grace time passes
+    cluster.start(second)
+    assert eventually(lambda: reports(subscriber), "the notice") == [{"topic": "t", **NOTICE}]
+    first.run("weft", "pub", "--wait", 1, "other", input="after\n")
+    bystander.expect("after")
+    assert not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_subscription_from_a_partition_is_told_of_a_publisher_that_has_closed(cluster, network):
+    first, second = hosts = cluster.up(2, "--grace", "10m", voters=1)
+    older = subscribe(second, "t.old", "--json")
+    first.run("weft", "pub", "--wait", 1, "t.old", input="before\n")
+    subscribe(first, "t.new")
+    network.block(hosts)
+    await_states([first], {"h1": "alive", "h2": "dead"})
+    subscriber, bystander = subscribe(second, "t.new", "--json"), subscribe(second, "other", "--json")
+    first.run("weft", "pub", "t.new", input="meanwhile\n")
+    network.block()
+    await_states(hosts, all_alive(hosts))
+    assert eventually(lambda: reports(subscriber), "the notice") == [{"topic": "t.new", **NOTICE}]
+    for topic, each in ("t.old", older), ("other", bystander):
+        first.run("weft", "pub", "--wait", 1, topic, input="after\n")
+        each.expect("after")
+        assert not reports(each)
 
 
 def test_a_recorder_and_a_live_replay_pass_a_notice_on(host, program):
