@@ -251,15 +251,22 @@ def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
     assert done.stdout == "1\n" and unconfirmed(first) == [second.name]
 
 
-def test_a_loss_is_reported_also_if_the_creator_could_not_ask_the_hosts(cluster):
+@pytest.mark.parametrize("outage", ["stopped", "cut off"])
+def test_a_loss_is_reported_also_if_the_creator_could_not_ask_the_hosts(cluster, network, outage):
     first, second, third = cluster.up(3, voters=1)
     subscribe(third, "t.a")
-    cluster.stop(third)
     cluster.restart(second, "--overlay", "off", "--enrollment=")
     second.await_cluster()
+    if outage == "stopped":
+        cluster.stop(third)
+    else:
+        network.block((first, third), (second, third))
     assert "runs no overlay" in second.run(*CREATE).stderr
     third.run("weft", "pub", "t.a", input="lost\n")
-    cluster.start(third)
+    assert "0000080000000000" in markers(third), "creation outlasts the host's lease"
+    network.block()
+    if outage == "stopped":
+        cluster.start(third)
     third.await_cluster()
     join(first)
     eventually(lambda: LOSS in first.run(*REPLAY).stderr)

@@ -188,8 +188,6 @@ static void end_query(struct recording_creation *creation, int rc)
 {
 	if (rc < 0)
 		snprintf(creation->error, sizeof creation->error, "%s", weft_last_error());
-	if (rc == -WEFT_ECONNREFUSED) /* weftd has no overlay */
-		creation->wait_ns = 0;
 	creation->is_querying = false;
 	creation->backoff_ns = MIN(MAX(2 * creation->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
 	/* A host that returns while the creator waits should not be named as unconfirmed. */
@@ -322,7 +320,7 @@ int weft__recording_creation_wait(struct weft_control *control, const char *name
 	end_ns = deadline_ns - MIN((deadline_ns - MIN(deadline_ns, creation.began_ns)) / 4, SAVE_NS / 4);
 	for (;;) {
 		if (replay_now() >= end_ns && replay_now() < creation.wait_ns) { /* a host may not leave markers yet */
-			creation.has_loss = creation.hosts && count_hosts(creation.hosts);
+			creation.has_loss = !creation.hosts || count_hosts(creation.hosts);
 			creation.wait_ns = 0;
 		}
 		rc = advance(&creation, control, MIN(replay_now() + SAVE_NS, deadline_ns));

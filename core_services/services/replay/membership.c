@@ -147,12 +147,13 @@ static void read_confirmation(struct recorder_membership *membership)
 	char buffer[4096];
 	int rc = weft_config_get(membership->control, RECORDINGS_NAMESPACE, creation->path, WEFT_CONFIG_STALE, buffer,
 				 sizeof buffer, &entry);
-	/* A recorder reports that it is ready before the store has its list. */
+	/* The store may not have the list of unconfirmed hosts yet. */
 	bool is_storing = creation->state == CREATION_PENDING && creation->hosts &&
 			  weft_value_at(creation->hosts, 0).type == WEFT_VALUE_STRING;
 	bool has_hosts = (rc == 0 ? entry.value.type == WEFT_VALUE_LIST || is_storing : rc != -WEFT_ENOENT) &&
 			 creation->state != CREATION_COMPLETE;
 
+	membership->storing_ns = rc == 0 && is_storing && entry.value.type != WEFT_VALUE_LIST ? creation->save_ns : 0;
 	if (rc == 0 && entry.created != membership->pending_created) {
 		if (membership->pending_created || creation->state == CREATION_COMPLETE) { /* it was created again */
 			weft__recording_creation_close(creation);

@@ -25,6 +25,7 @@ struct recorder_membership {
 	uint64_t pending_created; /* the revision that has created the last key for such hosts, or 0 */
 	uint64_t loss_revision;   /* of the key that asks for such a note, or 0 */
 	uint64_t noted_revision;  /* the owner sets it: the last for which it has added the note */
+	uint64_t storing_ns;      /* the deadline of the commit of the first list of such hosts, or 0 */
 	uint64_t review_ns, settle_ns;
 	uint64_t relisted_cluster, relist_ns; /* see weft__membership_relist: where it is done, and when to try again */
 };
@@ -44,10 +45,14 @@ void weft__membership_settle_loss(struct recorder_membership *membership);
 /* Tries a weft__stored_config_swap of `stored`. A later poll shows the result. */
 void weft__membership_propose(struct recorder_membership *membership, const struct replica_view *view);
 
-/* Whether the recorder may not report yet that it is ready, because hosts are about to confirm the recording. */
+/*
+ * Whether the recorder may not report yet that it is ready, because hosts are about to confirm the recording. The store must also
+ * have the unconfirmed ones, or their markers would not count if this recorder died.
+ */
 static inline bool membership_awaits_hosts(const struct recorder_membership *membership)
 {
-	return membership->control && membership->creation.state == CREATION_WAITING;
+	return membership->control &&
+	       (membership->creation.state == CREATION_WAITING || replay_now() < membership->storing_ns);
 }
 
 #endif
