@@ -181,6 +181,7 @@ static void follow_signals(struct weft_fd_watch *watch, uint32_t events, void *u
 	(void)events;
 	eventfd_read(watch->fd, &count);
 	if (atomic_load_explicit(&stop_wanted, memory_order_relaxed)) {
+		overlay_update(daemon->overlay); /* the services may have a change of the store to save */
 		overlay_leave(daemon->overlay);
 		follow_hand_over(&daemon->hand_over, daemon);
 	} else if (atomic_exchange_explicit(&reload_wanted, false, memory_order_relaxed)) {
