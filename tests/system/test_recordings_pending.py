@@ -241,14 +241,14 @@ def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
     first, second = cluster.up(2, voters=1)
     cluster.restart(second, "--overlay", "off", "--enrollment=")
     second.await_cluster()
-    join(first)
     assert "runs no overlay" in second.run(*CREATE).stderr
+    join(first)
     store(first, "t.a", "1\n")
     done = first.run(*REPLAY)  # what that host publishes is never recorded
-    warning, = done.stderr.splitlines()
-    assert warning.endswith("a host has not confirmed the recording of t.>, so its messages may be missing: "
-                            "see `weft topics recordings ls`")
-    assert done.stdout == "1\n" and unconfirmed(first) == [second.name]
+    # The host stays unconfirmed until a probe finds that it has no overlay. Then it counts as removed, which is a loss.
+    warnings = done.stderr.splitlines()
+    assert done.stdout == "1\n" and warnings
+    assert all(LOSS in line or "a host has not confirmed the recording of t.>" in line for line in warnings)
 
 
 @pytest.mark.parametrize("outage", ["stopped", "cut off"])
