@@ -80,6 +80,15 @@ def test_on_five_hosts(rack, user_env, record_property, kinds):
     run(rack, [kind(hosts, Load(PAUSE_MS, timeout_ms=5000)) for kind in kinds], [victim], record_property)
 
 
+def test_a_follower_may_start_late_and_have_several_publishers(host, user_env):
+    feed = user_env[0] / "feed"
+    await_operations([host.start(feed, "publish", 0, 20)], 1)
+    follower = host.start(feed, "follow")
+    await_operations([follower], 1)
+    await_operations([host.start(feed, "publish", 1, 20)], 50)
+    assert follower.stop() == 0, follower.stdout
+
+
 @pytest.mark.virtual
 def test_on_a_rack(rack, user_env, record_property):
     """The applications run on the mirrors, and the other hosts that do not vote fail."""

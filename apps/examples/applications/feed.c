@@ -14,6 +14,7 @@
 #define TOPIC "feed.prices"
 #define BURST 10
 #define SAMPLE_US 200000
+#define PUBLISHERS_MAX 1024
 
 struct update {
 	uint64_t number;
@@ -41,29 +42,41 @@ static void publish(unsigned int subscriber_count, unsigned int pause_ms)
 	must(weft_publisher_close(&publisher));
 }
 
-/* Each number must be either delivered or reported as missed, in order. A new publisher counts from 1 again. */
-static void consume(const struct weft_topic_message *message, bool may_miss)
+/* Only each publisher's own messages are ordered. A live subscriber may join its first publisher in mid-stream. */
+static uint64_t *last_number_of(const struct weft_topic_message *message, bool is_live)
 {
-	static uint64_t publisher, last_number;
+	static uint64_t publishers[PUBLISHERS_MAX], last_numbers[PUBLISHERS_MAX];
+	static unsigned int count;
+
+	for (unsigned int i = 0; i < count; i++)
+		if (publishers[i] == message->publisher)
+			return &last_numbers[i];
+	if (count == PUBLISHERS_MAX)
+		errx(1, "the feed has more than %d publishers", PUBLISHERS_MAX);
+	publishers[count] = message->publisher;
+	last_numbers[count] = is_live && !count ? message->sequence - 1 : 0;
+	return &last_numbers[count++];
+}
+
+/* Each number must be either delivered or reported as missed, in order. */
+static void consume(const struct weft_topic_message *message, bool is_live, bool may_miss)
+{
+	uint64_t *last_number = last_number_of(message, is_live);
 	const struct update *update = message->data;
 
-	if (message->publisher && message->publisher != publisher) {
-		publisher = message->publisher;
-		last_number = 0;
-	}
 	if (message->missed && may_miss && message->missed != WEFT_TOPIC_MISSED_UNKNOWN) {
-		last_number += message->missed;
+		*last_number += message->missed;
 	} else if (message->missed) {
 		report_failure("messages are reported as missed");
 	} else if (message->len_bytes != sizeof *update ||
 		   !is_intact(update->prices, sizeof update->prices, update->number)) {
 		report_failure("a message is damaged");
 	} else {
-		if (update->number == last_number + 1)
+		if (update->number == *last_number + 1)
 			report_ok(update->sent_us);
 		else
 			report_failure("a message is repeated, or missing without a report");
-		last_number = update->number;
+		*last_number = update->number;
 	}
 }
 
@@ -86,7 +99,7 @@ static void subscribe(bool is_slow)
 		if (rc == -WEFT_ETIMEDOUT)
 			continue;
 		must(rc);
-		consume(message, is_slow);
+		consume(message, true, is_slow);
 		if (is_slow && !message->missed)
 			usleep(SAMPLE_US);
 	}
@@ -104,7 +117,7 @@ static void catch_up(void)
 	opts.until_caught_up = true;
 	must(weft_replay_open(NULL, TOPIC, &opts, &replay));
 	while (!is_stopping && (rc = weft_replay_next(replay, weft_deadline_ms(30000), &message)) == 0)
-		consume(message, false);
+		consume(message, false, false);
 	if (rc != -WEFT_ECLOSED)
 		must(rc);
 	weft_replay_close(&replay);
