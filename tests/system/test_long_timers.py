@@ -9,6 +9,7 @@ import pytest
 from clock_helpers import SteppedClock
 from cluster import all_alive, ask, await_states, status, succeed
 from harness import eventually
+from job_helpers import slurm_variables, start_step
 from repair_helpers import await_healthy, weft
 from topic_helpers import numbers, publish, subscribe
 
@@ -76,6 +77,62 @@ def test_an_interrupted_leave_stops_blocking_the_others(rack):
     weft(second, "leave")
     sleep_minutes(6)  # the store's note that it has left expires
     await_healthy([voter, first])
+
+
+def test_a_dead_service_and_a_finished_measurement_are_forgotten(rack):
+    def is_service_listed():
+        return "till" in str(ask(first, "top", "-n", 1)["services"])
+
+    def is_measurement_kept():
+        return "memfd:weft-perf" in second.run("ls", "-l", f"/proc/{second.member.pid}/fd", check=False).stdout
+
+    first, second = rack.up(2, voters=1)
+    service = second.start("weft", "registry", "register", "till", "--", "sleep", "infinity")
+    eventually(is_service_listed)
+    service.kill()
+    first.run("weft", "perf", "lat", "--to", second.name, "--duration", "10ms")
+    sleep_minutes(1)
+    assert is_measurement_kept()
+    sleep_minutes(8)
+    assert is_service_listed() and not is_measurement_kept()
+    sleep_minutes(2)
+    assert not is_service_listed()
+
+
+def test_a_recorder_trusts_the_wall_clock_ten_minutes_after_a_reboot(rack):
+    def replayed():
+        return host.run("weft", "sub", "--from", "start", "--until-caught-up", "news").stdout
+
+    clock, (host,) = SteppedClock(rack.directory), rack.up(1, voters=1)
+    record = *RECORD, "news", "--name", "news", "--dir", "log", "--max-age", "1h"
+    recorder = host.start(*record)
+    recorder.expect(" as recorder ")
+    host.run("weft", "pub", "--wait", 1, "news", input="old\n")
+    assert recorder.stop() == 0
+    clock.step(host, 2 * 3600)
+    # A recorder takes a new time namespace for a new boot.
+    host.start("unshare", "--time", "--fork", "--kill-child", *record, env=clock.env(host)).expect(" as recorder ")
+    sleep_minutes(9)
+    assert replayed() == "old\n"
+    sleep_minutes(2)
+    assert replayed() == ""
+
+
+def test_a_job_gives_up_on_a_rank_that_never_starts_or_stays_cut_off(network, program):
+    first, second = network.host(), network.host()
+    rank = program("job_rank", "-lweft-job")
+    ranks = start_step([first, second], rank, "await-go")
+    for each in ranks:
+        each.expect("ready")
+    lone = first.start(rank, "describe", env={**slurm_variables(1, 2, first.directory), "SLURM_STEP_ID": "1"})
+    network.switch.run("ip", "link", "set", second.name, "nomaster")
+    (network.directory / "go").touch()
+    time.sleep(70)
+    assert [each.popen.poll() for each in ranks] == [None, None]
+    time.sleep(45)
+    assert all(each.popen.poll() for each in ranks) and lone.popen.poll() is None
+    time.sleep(10)
+    assert lone.popen.poll() and "rank 0 wrote nothing" in lone.stdout + lone.stderr
 
 
 def is_new_client_merged(host):
