@@ -148,19 +148,16 @@ static void on_done(struct weft_op *op, int status, void *user)
 	*(int *)user = status;
 }
 
-/* A window of one that message 1 uses. Faults may refuse it; then it is tried with others. */
+/* A window of one that message 1 uses. If a fault refuses it, the next attempt replaces it. */
 static void open_full(struct pair *pair, struct inbox *inbox)
 {
 	uint64_t first = 1;
 
-	for (;;) {
-		open_as(pair, inbox, WEFT_LATEST, 1);
-		pair_connect(pair);
+	open_as(pair, inbox, WEFT_LATEST, 1);
+	pair_connect(pair);
+	for (unsigned int i = 0; i < 100 && !sent_by(pair->near); i++)
 		CU_ASSERT_EQUAL(weft_send(pair->sender, &first, sizeof first), 0);
-		if (sent_by(pair->near) == 1)
-			return;
-		pair_close(pair);
-	}
+	CU_ASSERT_EQUAL_FATAL(sent_by(pair->near), 1);
 }
 
 static void a_replaced_message_is_reported_and_the_header_of_the_newest_travels(void)
