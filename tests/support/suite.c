@@ -29,6 +29,18 @@ uint64_t suite_seed(void)
 	return seed;
 }
 
+/* ctest sets WEFT_FAULT for some tests, but cannot put this run's seed into it. */
+static void seed_faults(void)
+{
+	const char *faults = getenv("WEFT_FAULT");
+	char seeded[512];
+
+	if (!faults || !*faults || strstr(faults, "seed="))
+		return;
+	snprintf(seeded, sizeof seeded, "seed=%llu,%s", (unsigned long long)seed_of_run(), faults);
+	setenv("WEFT_FAULT", seeded, 1);
+}
+
 int suite_main(const char *name, const struct suite_case *cases, unsigned int case_count, int argc, char **argv)
 {
 	unsigned int added = 0, failures;
@@ -39,6 +51,7 @@ int suite_main(const char *name, const struct suite_case *cases, unsigned int ca
 			puts(cases[i].sentence);
 		return 0;
 	}
+	seed_faults();
 	setvbuf(stdout, NULL, _IOLBF, 0);
 	if (CU_initialize_registry() != CUE_SUCCESS || !(suite = CU_add_suite(name, NULL, NULL)))
 		return 2;

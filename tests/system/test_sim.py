@@ -5,15 +5,17 @@ from xml.etree import ElementTree
 
 import pytest
 
+from seeds import SEED
+
 SVG = "{http://www.w3.org/2000/svg}"
 
 
 def sim(host, *arguments):
-    return json.loads(host.run("weft", "sim", "--json", *arguments, timeout=600).stdout)
+    return json.loads(host.run("weft", "sim", "--json", "--seed", SEED, *arguments, timeout=600).stdout)
 
 
 def test_a_seed_replays_the_same_run(host):
-    first, again, other = (sim(host, "churn", "-n", 20, "-d", "5s", "--seed", seed) for seed in (7, 7, 8))
+    first, again, other = (sim(host, "churn", "-n", 20, "-d", "5s", "--seed", seed) for seed in (SEED, SEED, SEED + 1))
     assert first == again and first["restarts"] == 5
     assert other["trace"] != first["trace"]
 

@@ -4,6 +4,7 @@
  */
 #include "fault.h"
 #include "rig.h"
+#include "seed.h"
 
 #include <unistd.h>
 
@@ -13,6 +14,7 @@ void each_change_is_made_once_whatever_is_lost_or_repeated(void)
 
 	rig_begin();
 	rig.member.fumbles = true;
+	weft_random_seed(&rig.member.random, seed_of_run());
 	for (unsigned int i = 0; i < WEFT_CONTROL_CALLS_MAX; i++)
 		OK(create_async(rig.control, i, &tally));
 	IS(create_async(rig.control, 0, &tally), -WEFT_EAGAIN);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "registry/pick.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -7,7 +8,7 @@
 
 #define SEATS 4
 #define PICKS 6000
-#define CHANCE 200 /* five standard deviations; and the seed is fixed */
+#define CHANCE 200 /* five standard deviations */
 
 static struct seat seats[SEATS];
 static uint32_t costs[SEATS];
@@ -40,7 +41,7 @@ static bool picks(enum weft_pick policy, int slack, int a, int b, int c, int d)
 	struct weft_picker picker;
 	bool holds = true;
 
-	weft_picker_init(&picker, policy, 1);
+	weft_picker_init(&picker, policy, nth_seed(1));
 	for (unsigned int i = 0; i < PICKS; i++) {
 		unsigned int index = weft__pick(&picker, &candidates);
 

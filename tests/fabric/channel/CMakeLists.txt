@@ -12,7 +12,7 @@ endforeach()
 foreach(name latest_ut model_ut placing_ut)
   add_test(NAME ${name}_with_faults COMMAND ${name})
   set_tests_properties(${name}_with_faults PROPERTIES TIMEOUT 600 LABELS unit ENVIRONMENT
-                       "WEFT_DRIVER=fault+shm;WEFT_FAULT=seed=1,again=0.05,delay=0.02,delay_us=50")
+                       "WEFT_DRIVER=fault+shm;WEFT_FAULT=again=0.05,delay=0.02,delay_us=50")
 endforeach()
 
 # Two machines, as far as they know: the same promises over a network.

@@ -8,6 +8,7 @@
 #include "channel/sender.h"
 #include "fabric/pair.h"
 #include "path/path_private.h"
+#include "seed.h"
 #include "suite.h"
 #include "wire/meta.h"
 
@@ -36,12 +37,14 @@ static struct weft_node *open_node(unsigned int i, const char *faults, const cha
 {
 	struct weft_node_opts opts;
 	struct weft_node *node = NULL;
+	char seeded[128];
 
+	snprintf(seeded, sizeof seeded, "seed=%llu,%s", (unsigned long long)seed_of_run(), faults ?: "");
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.name = i ? "far" : "near";
 	opts.runtime_dir = mkdtemp(strcpy(dirs[i], "/tmp/weft-test-XXXXXX"));
 	opts.worker_count = 0;
-	opts.faults = faults;
+	opts.faults = faults ? seeded : NULL;
 	opts.listen = listen;
 	opts.peers = peers;
 	CU_ASSERT_EQUAL_FATAL(weft_node_open(&opts, &node), 0);
@@ -227,8 +230,8 @@ static void all_but_the_first_packet_is_copied_once(void)
 /* A third of each, at the most, may come before its beginning. */
 static void under_loss_only_what_overtook_the_beginning_is_moved(void)
 {
-	CU_ASSERT_TRUE(passes_one_by_one("seed=1,drop=0.05,reorder=0.05,duplicate=0.05", false) < 1.4);
-	CU_ASSERT_TRUE(passes_one_by_one("seed=2,drop=0.05,reorder=0.05,corrupt=0.01", true) < 1.4);
+	CU_ASSERT_TRUE(passes_one_by_one("drop=0.05,reorder=0.05,duplicate=0.05", false) < 1.4);
+	CU_ASSERT_TRUE(passes_one_by_one("drop=0.05,reorder=0.05,corrupt=0.01", true) < 1.4);
 }
 
 /* ---- half-way ---- */
@@ -237,7 +240,7 @@ static void the_message_of_a_cancelled_receive_goes_to_the_next(void)
 {
 	struct weft_op *op;
 
-	begin("seed=3,drop=0.05,reorder=0.1", false);
+	begin("drop=0.05,reorder=0.1", false);
 	op = post(0);
 	post(1);
 	pair_connect(&pair);

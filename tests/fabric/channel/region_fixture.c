@@ -6,6 +6,7 @@
 
 #include "link/link.h"
 #include "path/path_private.h"
+#include "seed.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -30,6 +31,7 @@ static struct weft_node *open_node(bool is_far, unsigned int options, const char
 	const char *listen = getenv(is_far ? "REGION_FAR" : "REGION_NEAR");
 	struct weft_node *node = NULL;
 	struct weft_node_opts opts;
+	char faults[64];
 
 	weft_node_opts_init(&opts, sizeof opts);
 	opts.name = is_far ? "far" : "near";
@@ -41,7 +43,8 @@ static struct weft_node *open_node(bool is_far, unsigned int options, const char
 	if (getenv("PAIR_KEY"))
 		opts.key = (const uint8_t *)"thirty-two bytes, for tests only";
 	if (options & FIXTURE_LOSSY && !listen) {
-		opts.faults = "seed=1,drop=0.05,reorder=0.05";
+		snprintf(faults, sizeof faults, "seed=%llu,drop=0.05,reorder=0.05", (unsigned long long)seed_of_run());
+		opts.faults = faults;
 		listen = "fault+udp:127.0.0.1:0";
 	}
 	if (!(options & FIXTURE_LOCAL))
