@@ -288,6 +288,7 @@ uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
 void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_peer *peer)
 {
 	peer->loss.suspended_ns = core->now_ns;
+	peer->loss.attempts = 0;
 	if (peer->zone != TOPIC_ZONE_HOSTS || peer->loss.interest_state != TOPIC_INTEREST_CURRENT)
 		return;
 	/* The subscriptions that it has announced need no notice. */
@@ -417,7 +418,8 @@ void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer)
 		}
 		report_activity(core, peer);
 	}
-	if (peer->loss.is_due || (peer->loss.notice.is_set && !weft_list_empty(&peer->interests)))
+	/* A host that never acknowledges must not restart the attempts with each change of its interest. */
+	if (peer->loss.is_due ? !peer->loss.attempts : peer->loss.notice.is_set && !weft_list_empty(&peer->interests))
 		schedule(core, peer);
 }
 

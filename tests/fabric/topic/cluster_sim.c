@@ -99,6 +99,10 @@ static bool is_interest(const void *frame)
 
 static int host_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
+	if (sim.drops_notices && ((const uint8_t *)frame)[TOPIC_HEADER_BYTES - 1] == TOPIC_LOSS) {
+		sim.dropped_notices++;
+		return 0;
+	}
 	observe(frame);
 	sim.interest_frames += is_interest(frame);
 	return weft_overlay_sim_send(sim.overlay, index_of(peer),

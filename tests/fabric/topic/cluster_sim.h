@@ -41,8 +41,9 @@ struct cluster_sim {
 	unsigned int host_count;
 	struct sim_host hosts[SIM_HOSTS_MAX];
 	bool takes_damped_for_dead;   /* a fault that the checks must find */
+	bool drops_notices;           /* between hosts, like version 0.4.0 */
 	void (*on_refusal)(uint64_t); /* with the stream's id */
-	uint64_t broadcasts, damped;
+	uint64_t broadcasts, damped, dropped_notices;
 	uint64_t interest_frames; /* between hosts; a broadcast counts once */
 };
 

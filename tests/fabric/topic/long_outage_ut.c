@@ -4,6 +4,7 @@
  */
 #include "cluster_sim.h"
 #include "suite.h"
+#include "topic/loss.h"
 
 #include <CUnit/CUnit.h>
 #include <stdio.h>
@@ -257,6 +258,22 @@ static void it_gets_a_notice_if_a_publishing_host_never_returns(void)
 	close_cluster();
 }
 
+static void changes_of_interest_do_not_repeat_a_notice_to_an_old_host(void)
+{
+	struct topic_subscription other;
+
+	open_cluster();
+	sim.drops_notices = true;
+	weft__topic_loss_notify_hosts(&sim.hosts[0].bridge->core, 0, TOPIC_LOSS_ANY);
+	for (unsigned int i = 0; i < 20; i++) {
+		subscribe(&other, "other");
+		weft__topic_unsubscribe(&sim.hosts[ABSENT].session, &other);
+		run_for(1);
+	}
+	CU_ASSERT(sim.dropped_notices > 1 && sim.dropped_notices <= 11);
+	close_cluster();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -267,6 +284,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(only_a_subscription_that_has_missed_a_publisher_in_a_partition_gets_a_notice),
 		SUITE_CASE(a_weftd_that_has_never_known_it_spares_unrelated_subscriptions),
 		SUITE_CASE(it_gets_a_notice_if_a_publishing_host_never_returns),
+		SUITE_CASE(changes_of_interest_do_not_repeat_a_notice_to_an_old_host),
 	};
 
 	return suite_main("a long outage", cases, SUITE_COUNT(cases), argc, argv);
