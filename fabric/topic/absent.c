@@ -3,47 +3,38 @@
  * A bridge keeps streams for absent hosts only in memory. So it also creates an empty marker file for each such host in weftd's data
  * directory, from which its successor knows that the host needs a loss notice.
  *
- * The name of one more file holds the loss filter of the topics that were published here, for the hosts that a bridge has never met.
+ * The name of one more file holds the loss filter of the topics that were published here. Once there is one, each host also has an
+ * interest marker. Its modification time says since when publishers may have missed the host's new subscriptions.
  */
 #include "topic/bridge.h"
 #include "topic/loss.h"
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
+#define ABSENT_PREFIX "had-absent-"
 #define PUBLISHED_PREFIX "had-published-1-" /* the number is the version */
+#define INTEREST_PREFIX "had-interest-1-"
+#define SECOND_NS UINT64_C(1000000000)
+/* Special times of an interest marker: publishers have missed no subscription, or may have missed all. */
+#define TIME_CURRENT UINT64_C(0)
+#define TIME_ALWAYS (2 * SECOND_NS)
 
-static void path_of(const struct topic_host *host, char path[PATH_MAX])
+static void path_of(const struct topic_host *host, const char *prefix, char path[PATH_MAX])
 {
-	(void)snprintf(path, PATH_MAX, "%s/had-absent-%016llx", host->table->endpoint->bridge->data_dir,
+	(void)snprintf(path, PATH_MAX, "%s/%s%016llx", host->table->endpoint->bridge->data_dir, prefix,
 		       (unsigned long long)host->id);
 }
 
-/* Later subscriptions were unknown to the bridge that created the file. Only the wall clock spans a reboot. */
-static uint64_t age_of(const struct stat *file)
+static bool has_prefix(const char *name, const char *prefix)
 {
-	time_t seconds = time(NULL) - file->st_mtime - 1;
-
-	return seconds > 0 && seconds < INT32_MAX ? (uint64_t)seconds * 1000000000 : 0;
-}
-
-void weft__topic_marker_load(struct topic_host *host)
-{
-	struct topic_core *core = topic_endpoint_core(host->table->endpoint);
-	char path[PATH_MAX];
-	struct stat file;
-
-	if (!host->table->endpoint->bridge->data_dir || !host->is_added || host->marker != TOPIC_MARKER_UNKNOWN)
-		return;
-	path_of(host, path);
-	host->marker = lstat(path, &file) == 0 ? TOPIC_MARKER_PRESENT : TOPIC_MARKER_ABSENT;
-	if (host->marker == TOPIC_MARKER_PRESENT)
-		weft__topic_loss_on_absent(core, &host->peer, age_of(&file));
+	return strncmp(name, prefix, strlen(prefix)) == 0;
 }
 
 static void create(const char *path)
@@ -52,29 +43,197 @@ static void create(const char *path)
 		weft_log(WEFT_LOG_WARN, "fallback", "cannot create the marker file %s: %m", path);
 }
 
-static void save_published(struct topic_core *core, uint64_t filter)
+/* Only the wall clock spans a reboot. */
+static uint64_t wall_clock_ns(void)
 {
-	const char *dir = WEFT_CONTAINER_OF(core, struct weft_topic_bridge, endpoint.core)->data_dir;
+	struct timespec now;
+
+	clock_gettime(CLOCK_REALTIME, &now);
+	return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
+}
+
+static void set_time(const char *path, uint64_t time_ns)
+{
+	const struct timespec time = {(time_t)(time_ns / SECOND_NS), (long)(time_ns % SECOND_NS)};
+
+	(void)utimensat(AT_FDCWD, path, (const struct timespec[]){time, time}, AT_SYMLINK_NOFOLLOW);
+}
+
+/* ---- whose interest is outdated ---- */
+
+/* A host that is connected gets its notices at once, so they need not be saved. */
+void weft__topic_interest_save(struct topic_host *host)
+{
+	const struct topic_core *core = &host->table->endpoint->core;
+	const struct topic_peer *peer = &host->peer;
+	bool is_in_touch = !topic_is_away(peer) && peer->loss.interest_state == TOPIC_INTEREST_CURRENT;
+	uint64_t age_ns = 0, now_ns;
+	char path[PATH_MAX];
+
+	if (!core->losses.on_activity || !core->losses.published || host->marker == TOPIC_MARKER_UNKNOWN ||
+	    peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN)
+		return;
+	if (!is_in_touch || (peer->loss.is_due && host->saved_interest == TOPIC_SAVED_OUTDATED))
+		age_ns = topic_min(weft__topic_loss_unreported_age(core, peer), INT64_MAX);
+	if (age_ns ? host->saved_interest == TOPIC_SAVED_OUTDATED && age_ns <= core->now_ns - host->outdated_ns
+		   : host->saved_interest == TOPIC_SAVED_CURRENT)
+		return;
+	path_of(host, INTEREST_PREFIX, path);
+	if (host->saved_interest == TOPIC_NOT_SAVED)
+		create(path);
+	now_ns = wall_clock_ns();
+	set_time(path, age_ns ? topic_max(now_ns - topic_min(now_ns, age_ns), TIME_ALWAYS) : TIME_CURRENT);
+	host->saved_interest = age_ns ? TOPIC_SAVED_OUTDATED : TOPIC_SAVED_CURRENT;
+	host->outdated_ns = core->now_ns - age_ns;
+}
+
+/* False: the host has no interest marker. */
+static bool inherit_time(struct topic_host *host, const char *path)
+{
+	struct stat file;
+
+	if (!host->has_inherited_time && lstat(path, &file) == 0) {
+		host->inherited_time_ns = (uint64_t)file.st_mtim.tv_sec * SECOND_NS + (uint64_t)file.st_mtim.tv_nsec;
+		host->has_inherited_time = true;
+	}
+	return host->has_inherited_time;
+}
+
+static void load_interest(struct topic_core *core, struct topic_host *host)
+{
+	uint64_t now_ns = wall_clock_ns(), time_ns;
+	char path[PATH_MAX];
+
+	path_of(host, INTEREST_PREFIX, path);
+	if (!inherit_time(host, path)) {
+		if (host->table->endpoint->bridge->markers.inherited)
+			weft__topic_loss_on_outdated(core, &host->peer, WEFT_NEVER);
+		return;
+	}
+	time_ns = host->inherited_time_ns;
+	if (topic_have_publishers_run(core) || time_ns > now_ns) /* the latter if the clock was set back */
+		time_ns = TIME_ALWAYS;
+	if (time_ns != TIME_CURRENT)
+		weft__topic_loss_on_outdated(core, &host->peer, now_ns - topic_min(now_ns, time_ns));
+}
+
+/* It deletes a marker that is outdated that far already, or those of hosts that never return would pile up. */
+static void outdate_unmet_hosts(struct weft_topic_bridge *bridge)
+{
+	DIR *dir = opendir(bridge->data_dir);
+
+	if (!dir)
+		return;
+	for (const struct dirent *entry; (entry = readdir(dir));) {
+		struct topic_host *host;
+		char path[PATH_MAX];
+
+		if (!has_prefix(entry->d_name, INTEREST_PREFIX))
+			continue;
+		host = weft__topic_host_add(&bridge->hosts,
+					    strtoull(entry->d_name + strlen(INTEREST_PREFIX), NULL, 16));
+		if (!host || host->is_added)
+			continue;
+		path_of(host, INTEREST_PREFIX, path);
+		if (inherit_time(host, path) && host->inherited_time_ns == TIME_ALWAYS)
+			(void)unlink(path);
+		else
+			set_time(path, TIME_ALWAYS);
+	}
+	closedir(dir);
+	bridge->markers.are_unmet_outdated = true;
+}
+
+/* ---- the topics that were published ---- */
+
+static void save_published(struct weft_topic_bridge *bridge, uint64_t filter)
+{
 	char old_path[PATH_MAX], path[PATH_MAX];
 
-	(void)snprintf(old_path, sizeof old_path, "%s/" PUBLISHED_PREFIX "%016llx", dir,
-		       (unsigned long long)core->losses.published);
-	(void)snprintf(path, sizeof path, "%s/" PUBLISHED_PREFIX "%016llx", dir, (unsigned long long)filter);
+	(void)snprintf(old_path, sizeof old_path, "%s/" PUBLISHED_PREFIX "%016llx", bridge->data_dir,
+		       (unsigned long long)bridge->markers.published);
+	(void)snprintf(path, sizeof path, "%s/" PUBLISHED_PREFIX "%016llx", bridge->data_dir,
+		       (unsigned long long)filter);
 	if (rename(old_path, path) < 0)
 		create(path);
+	bridge->markers.published = filter;
+}
+
+static void on_activity(struct topic_core *core)
+{
+	struct weft_topic_bridge *bridge = WEFT_CONTAINER_OF(core, struct weft_topic_bridge, endpoint.core);
+
+	if (core->losses.published != bridge->markers.published)
+		save_published(bridge, core->losses.published);
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
+			weft__topic_interest_save(TOPIC_HOST(TOPIC_PEER(at)));
+	if (bridge->markers.are_unmet_outdated || !core->losses.published)
+		return;
+	if (topic_have_publishers_run(core) || (core->losses.for_hosts.is_set && !core->is_starting))
+		outdate_unmet_hosts(bridge);
+	else if (core->losses.held_until_ns != WEFT_NEVER)
+		weft_timer_set(core->worker, &bridge->markers.timer, core->losses.held_until_ns);
+}
+
+static void on_grace_passed(struct weft_timer *timer, void *bridge)
+{
+	(void)timer;
+	on_activity(topic_endpoint_core(&((struct weft_topic_bridge *)bridge)->endpoint));
 }
 
 void weft__topic_published_load(struct weft_topic_bridge *bridge)
 {
+	struct topic_core *core = topic_endpoint_core(&bridge->endpoint);
 	DIR *dir = bridge->data_dir ? opendir(bridge->data_dir) : NULL;
 	uint64_t filter = 0;
 
-	for (const struct dirent *entry; dir && (entry = readdir(dir));)
-		if (strncmp(entry->d_name, PUBLISHED_PREFIX, strlen(PUBLISHED_PREFIX)) == 0)
+	if (!dir)
+		return;
+	for (const struct dirent *entry; (entry = readdir(dir));)
+		if (has_prefix(entry->d_name, PUBLISHED_PREFIX))
 			filter |= strtoull(entry->d_name + strlen(PUBLISHED_PREFIX), NULL, 16);
-	weft__topic_loss_on_restart(topic_endpoint_core(&bridge->endpoint), filter, dir ? save_published : NULL);
-	if (dir)
-		closedir(dir);
+	closedir(dir);
+	bridge->markers.inherited = bridge->markers.published = filter;
+	weft_timer_init(&bridge->markers.timer, on_grace_passed, bridge);
+	weft__topic_loss_on_restart(core, filter);
+	core->losses.on_activity = on_activity;
+	on_activity(core);
+}
+
+void weft__topic_markers_close(struct weft_topic_bridge *bridge)
+{
+	if (bridge->endpoint.core.losses.on_activity)
+		weft_timer_cancel(bridge->endpoint.worker, &bridge->markers.timer);
+	bridge->endpoint.core.losses.on_activity = NULL;
+}
+
+/* ---- the hosts for which streams are kept ---- */
+
+/* Later subscriptions were unknown to the bridge that created the file. */
+static uint64_t age_of(const struct stat *file)
+{
+	time_t seconds = time(NULL) - file->st_mtime - 1;
+
+	return seconds > 0 && seconds < INT32_MAX ? (uint64_t)seconds * SECOND_NS : 0;
+}
+
+void weft__topic_marker_load(struct topic_host *host)
+{
+	struct topic_core *core = topic_endpoint_core(host->table->endpoint);
+	char path[PATH_MAX];
+	struct stat file;
+
+	if (!host->table->endpoint->bridge->data_dir || !host->is_added)
+		return;
+	if (host->marker == TOPIC_MARKER_UNKNOWN) {
+		load_interest(core, host);
+		path_of(host, ABSENT_PREFIX, path);
+		host->marker = lstat(path, &file) == 0 ? TOPIC_MARKER_PRESENT : TOPIC_MARKER_ABSENT;
+		if (host->marker == TOPIC_MARKER_PRESENT)
+			weft__topic_loss_on_absent(core, &host->peer, age_of(&file));
+	}
+	weft__topic_interest_save(host);
 }
 
 /* A host that has returned has the grace time to take its streams. */
@@ -89,12 +248,12 @@ void weft__topic_marker_update(struct topic_host *host, bool has_streams)
 	char path[PATH_MAX];
 
 	if (host->marker == TOPIC_MARKER_PRESENT && has_caught_up(peer, has_streams)) {
-		path_of(host, path);
+		path_of(host, ABSENT_PREFIX, path);
 		(void)unlink(path); /* or the host gets a needless notice after a restart */
 		host->marker = TOPIC_MARKER_ABSENT;
 	} else if (host->marker == TOPIC_MARKER_ABSENT && has_streams && topic_is_gone(peer) &&
 		   !weft_list_empty(&peer->interests)) {
-		path_of(host, path);
+		path_of(host, ABSENT_PREFIX, path);
 		create(path);
 		host->marker = TOPIC_MARKER_PRESENT;
 	}

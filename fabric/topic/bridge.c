@@ -174,6 +174,7 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 				   message->data, message->len_bytes);
 	if (host->marker == TOPIC_MARKER_PRESENT)
 		weft__topic_marker_update(host, has_streams(bridge));
+	weft__topic_interest_save(host);
 }
 
 static void on_writable(void *user)
@@ -223,6 +224,7 @@ static int start(struct weft_topic_bridge *bridge, const struct weft_topics_opts
 
 static void bridge_free(struct weft_topic_bridge *bridge)
 {
+	weft__topic_markers_close(bridge);
 	weft__topic_shards_stop(bridge);
 	weft__topic_hosts_clear(&bridge->hosts);
 	weft__topic_outbox_discard(&bridge->broadcasts);
@@ -440,6 +442,8 @@ void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready
 	if (is_ready && core->is_starting)
 		weft__topic_unsent_load(&bridge->endpoint);
 	core->is_starting = !is_ready;
+	if (core->losses.on_activity)
+		core->losses.on_activity(core);
 	core->is_interest_due = true;
 	save_recordings(&bridge->endpoint);
 }

@@ -46,6 +46,11 @@ struct topic_host {
 	uint64_t queried_ns;             /* for its interest, while catching up; 0: not yet */
 	struct topic_outbox outboxes[2]; /* by priority */
 	enum { TOPIC_MARKER_UNKNOWN, TOPIC_MARKER_ABSENT, TOPIC_MARKER_PRESENT } marker; /* see absent.c */
+	/* Its interest marker: what this bridge has saved, and the time that the file had before. */
+	enum { TOPIC_NOT_SAVED, TOPIC_SAVED_CURRENT, TOPIC_SAVED_OUTDATED } saved_interest;
+	uint64_t outdated_ns; /* since when; it may wrap */
+	uint64_t inherited_time_ns;
+	bool has_inherited_time;
 
 	/* In a shard. */
 	struct weft_list links;
@@ -92,6 +97,13 @@ struct topic_shard {
 	struct topic_endpoint endpoint;
 };
 
+/* absent.c */
+struct topic_markers {
+	uint64_t inherited, published; /* the filter of the predecessors' topics, and the one that is saved */
+	bool are_unmet_outdated;       /* in the interest markers of the hosts that this bridge has not met */
+	struct weft_timer timer;       /* until publishers stop waiting for those hosts */
+};
+
 struct weft_topic_bridge {
 	struct weft_mesh *mesh;
 	struct topic_hosts hosts;
@@ -101,6 +113,7 @@ struct weft_topic_bridge {
 	uint64_t query_all_ns;            /* when it stops relying on its neighbours */
 	const char *data_dir;             /* for absent.c, or NULL */
 	struct weft_work_item *on_marker; /* see weft__topic_bridge_follow_store */
+	struct topic_markers markers;
 	bool is_handing_over;
 	bool is_incomplete; /* as the shards were told */
 
@@ -162,12 +175,16 @@ void weft__topic_hosts_clear(struct topic_hosts *hosts);
 
 /* ---- absent.c, on the mesh's thread ---- */
 
-/* Gives a host that has just been added a loss notice, if a previous bridge has left its marker. */
+/* After each change of the host's state. If it has just been added, a previous bridge's markers may give it a loss notice. */
 void weft__topic_marker_load(struct topic_host *host);
 /* Once, when the data directory is known. */
 void weft__topic_published_load(struct weft_topic_bridge *bridge);
 /* Creates or deletes the host's marker. has_streams: the bridge has any, which it may be keeping for the host. */
 void weft__topic_marker_update(struct topic_host *host, bool has_streams);
+/* After a frame from the host. */
+void weft__topic_interest_save(struct topic_host *host);
+/* Before the hosts are removed. */
+void weft__topic_markers_close(struct weft_topic_bridge *bridge);
 
 /* ---- shard.c, on the mesh's thread ---- */
 

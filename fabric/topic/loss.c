@@ -91,12 +91,23 @@ static void tell_subscriptions(struct topic_core *core, struct topic_notice noti
 	}
 }
 
+static void record_activity(struct topic_core *core, uint64_t published, uint64_t closed)
+{
+	core->losses.published |= published;
+	for (; closed; closed &= closed - 1)
+		core->losses.closed_ns[__builtin_ctzll(closed)] = core->losses.last_closed_ns = core->now_ns;
+	if (core->losses.on_activity)
+		core->losses.on_activity(core);
+}
+
 static void forward(struct topic_core *core, const struct topic_peer *from, struct topic_notice notice)
 {
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (weft__topic_forwards(from->group, TOPIC_PEER(at)->group))
 			notify_if_interested(core, TOPIC_PEER(at), notice);
 	merge(core, from->zone == TOPIC_ZONE_HOSTS ? &core->losses.for_sessions : &core->losses.for_hosts, notice);
+	if (from->zone != TOPIC_ZONE_HOSTS) /* a session's own topics are known, and the filter never shrinks */
+		record_activity(core, notice.filter == TOPIC_LOSS_ANY ? 0 : notice.filter, 0);
 }
 
 static void report(struct topic_core *core, const struct topic_peer *from, struct topic_notice notice)
@@ -114,20 +125,13 @@ void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *f
 	report(core, from, notice_of(core, age_ns, filter));
 }
 
-static void note_published(struct topic_core *core, uint64_t filter)
-{
-	if (filter & ~core->losses.published && core->losses.on_published)
-		core->losses.on_published(core, core->losses.published | filter);
-	core->losses.published |= filter;
-}
-
 void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t filter)
 {
-	note_published(core, filter);
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
 			notify_if_interested(core, TOPIC_PEER(at), notice_of(core, age_ns, filter));
 	merge(core, &core->losses.for_hosts, notice_of(core, age_ns, filter));
+	record_activity(core, filter, 0);
 }
 
 static int send_loss(struct topic_core *core, struct topic_peer *peer, enum loss_kind kind, uint64_t id,
@@ -227,20 +231,43 @@ static void note_activity(struct topic_core *core, uint64_t closed)
 
 void weft__topic_loss_on_publish(struct topic_core *core, const struct topic_stream *stream)
 {
-	note_published(core, filter_of(stream));
+	core->losses.published |= filter_of(stream);
 	note_activity(core, 0);
+}
+
+static bool wants(const struct topic_peer *peer, const char *topic)
+{
+	WEFT_LIST_FOR_EACH(at, &peer->interests)
+		if (weft__topic_matches(WEFT_CONTAINER_OF(at, struct topic_interest, in_peer)->node->name, topic))
+			return true;
+	return false;
+}
+
+/* From the loss of its bridge until the next one is ready, a session does not learn of new subscriptions on other hosts. */
+static void notify_unknown_subscriptions(struct topic_core *core, struct topic_peer *bridge,
+					 const struct topic_stream *stream)
+{
+	bool is_starting = !bridge->status.flags || (topic_says(bridge, TOPIC_STATUS_STARTING) &&
+						     core->now_ns < bridge->status.startup_deadline_ns);
+	struct topic_notice notice = notice_of(core, 0, filter_of(stream));
+
+	if (!bridge->loss.suspended_ns || !(topic_is_away(bridge) || is_starting) || wants(bridge, stream->topic))
+		return;
+	notice.span_ns = core->now_ns - bridge->loss.suspended_ns;
+	merge(core, &bridge->loss.notice, notice);
+	bridge->loss.number++;
+	if (topic_is_away(bridge) || !bridge->loss.is_report_unacked) /* the bridge sends each notice to all hosts */
+		schedule(core, bridge);
 }
 
 void weft__topic_loss_on_finish(struct topic_core *core, const struct topic_stream *stream)
 {
-	if (stream->next > 1)
-		note_activity(core, filter_of(stream));
-}
-
-static void note_closed(struct topic_core *core, uint64_t filter)
-{
-	for (; filter; filter &= filter - 1)
-		core->losses.closed_ns[__builtin_ctzll(filter)] = core->now_ns;
+	if (stream->next <= 1 || !filter_of(stream))
+		return;
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (topic_is_bridge(TOPIC_PEER(at)))
+			notify_unknown_subscriptions(core, TOPIC_PEER(at), stream);
+	note_activity(core, filter_of(stream));
 }
 
 /* The bridge acknowledges with an empty report. It delays that, which limits the rate of reports. */
@@ -252,14 +279,13 @@ bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *pe
 		return false;
 	if (!core->is_bridge && topic_is_bridge(peer)) {
 		peer->loss.is_report_unacked = false;
-		report_activity(core, peer);
+		weft__topic_loss_review(core, peer);
 	}
 	if (!core->is_bridge || !topic_is_session(peer))
 		return true;
 	if (weft__topic_may_publish_any(core, peer)) {
 		peer->loss.published |= published;
-		note_published(core, published);
-		note_closed(core, closed);
+		record_activity(core, published, closed);
 	}
 	if (closed) {
 		peer->loss.report_ack_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
@@ -272,8 +298,8 @@ bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *pe
 
 void weft__topic_loss_on_remove(struct topic_core *core, const struct topic_peer *peer)
 {
-	if (topic_is_session(peer))
-		note_closed(core, peer->loss.published);
+	if (topic_is_session(peer) && peer->loss.published)
+		record_activity(core, 0, peer->loss.published);
 }
 
 uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
@@ -348,26 +374,28 @@ void weft__topic_loss_on_expiry(struct topic_core *core, struct topic_peer *peer
 	peer->loss.published = 0;
 }
 
-/*
- * Whether this host's publishers may have gone on without a host that the bridge does not know. A session that was there first holds
- * its messages for the grace time, and a later one only while the bridge is starting.
- */
-static bool have_publishers_run(const struct topic_core *core)
+uint64_t weft__topic_loss_unreported_age(const struct topic_core *core, const struct topic_peer *peer)
 {
-	return core->now_ns >= core->losses.held_until_ns ||
-	       (core->losses.has_new_session && (!core->is_starting || core->now_ns >= core->startup_deadline_ns));
+	uint64_t age_ns = core->now_ns - peer->loss.current_ns;
+
+	if (peer->loss.interest_state != TOPIC_INTEREST_OUTDATED || core->now_ns - core->losses.last_closed_ns > age_ns)
+		age_ns = 0;
+	return topic_max(age_ns, peer->loss.notice.is_set ? max_age_of(core, &peer->loss.notice) : 0);
 }
 
 /* A host that the bridge meets after the grace time may have missed those publishers. */
-void weft__topic_loss_on_restart(struct topic_core *core, uint64_t filter,
-				 void (*on_published)(struct topic_core *core, uint64_t filter))
+void weft__topic_loss_on_restart(struct topic_core *core, uint64_t filter)
 {
-	core->losses.published |= filter;
-	core->losses.on_published = on_published;
-	note_closed(core, filter);
+	record_activity(core, filter, filter);
 	if (filter)
 		core->losses.held_until_ns = topic_min(core->losses.held_until_ns,
 						       topic_after(core->now_ns, core->grace_ns));
+}
+
+void weft__topic_loss_on_outdated(const struct topic_core *core, struct topic_peer *peer, uint64_t age_ns)
+{
+	peer->loss.interest_state = age_ns == WEFT_NEVER ? TOPIC_INTEREST_UNKNOWN : TOPIC_INTEREST_OUTDATED;
+	peer->loss.current_ns = age_ns == WEFT_NEVER ? 0 : core->now_ns - age_ns;
 }
 
 void weft__topic_loss_on_absent(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns)
@@ -376,7 +404,10 @@ void weft__topic_loss_on_absent(struct topic_core *core, struct topic_peer *peer
 		peer->loss.interest_state = TOPIC_INTEREST_CURRENT;
 		age_ns = 0;
 	}
-	weft__topic_loss_notify(core, peer, topic_max(age_ns, topic_join_margin_ns(core)), TOPIC_LOSS_ANY);
+	age_ns = topic_max(age_ns, topic_join_margin_ns(core));
+	weft__topic_loss_notify(core, peer, age_ns, TOPIC_LOSS_ANY);
+	if (peer->loss.interest_state == TOPIC_INTEREST_OUTDATED) /* so that no subscription is told twice */
+		peer->loss.current_ns = core->now_ns - topic_min(age_ns, core->now_ns - peer->loss.current_ns);
 }
 
 void weft__topic_loss_on_bridge_down(struct topic_core *core, bool leaves_markers)
@@ -402,7 +433,7 @@ void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer)
 	}
 	if (losses->for_hosts.is_set)
 		notify_if_interested(core, peer, losses->for_hosts);
-	if (have_publishers_run(core))
+	if (topic_have_publishers_run(core))
 		peer->loss.interest_state = TOPIC_INTEREST_UNKNOWN;
 }
 
@@ -433,14 +464,6 @@ void weft__topic_loss_on_close(struct topic_core *core, const struct topic_reade
 	if (!reader->is_closing && !reader->is_for_primary && !weft__is_replay_topic(stream->topic) &&
 	    (!stream->end || topic_max(reader->acked, reader->start) < stream->end))
 		weft__topic_loss_notify(core, reader->peer, 0, weft__topic_loss_filter(stream->topic));
-}
-
-static bool wants(const struct topic_peer *peer, const char *topic)
-{
-	WEFT_LIST_FOR_EACH(at, &peer->interests)
-		if (weft__topic_matches(WEFT_CONTAINER_OF(at, struct topic_interest, in_peer)->node->name, topic))
-			return true;
-	return false;
 }
 
 bool weft__topic_loss_is_reported_by_peer(const struct topic_core *core, const struct topic_stream *stream)

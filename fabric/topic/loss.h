@@ -52,8 +52,11 @@ void weft__topic_loss_on_finish(struct topic_core *core, const struct topic_stre
 /* The session has opened on a host of a cluster whose bridge is down. */
 void weft__topic_loss_on_bridge_down(struct topic_core *core, bool leaves_markers);
 /* The bridge's predecessors have had publishers of the filter's topics. */
-void weft__topic_loss_on_restart(struct topic_core *core, uint64_t filter,
-				 void (*on_published)(struct topic_core *core, uint64_t filter));
+void weft__topic_loss_on_restart(struct topic_core *core, uint64_t filter);
+/* They may have missed the subscriptions of this new peer that are younger than age_ns. WEFT_NEVER: they have never met it. */
+void weft__topic_loss_on_outdated(const struct topic_core *core, struct topic_peer *peer, uint64_t age_ns);
+/* The age of the host's oldest subscriptions that may need a notice when it returns. 0: none does. */
+uint64_t weft__topic_loss_unreported_age(const struct topic_core *core, const struct topic_peer *peer);
 /* The bridge's predecessor has kept streams for the host since age_ns ago. */
 void weft__topic_loss_on_absent(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns);
 /* Whether another session tells the next bridge of this session's stream, so that it needs no marker. */
@@ -67,6 +70,16 @@ void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stre
 static inline uint64_t topic_join_margin_ns(const struct topic_core *core)
 {
 	return topic_min(core->grace_ns, TOPIC_GRACE_NS);
+}
+
+/*
+ * Whether this host's publishers may have gone on without a host that the bridge does not know. A session that was there first holds
+ * its messages for the grace time, and a later one only while the bridge is starting.
+ */
+static inline bool topic_have_publishers_run(const struct topic_core *core)
+{
+	return core->now_ns >= core->losses.held_until_ns ||
+	       (core->losses.has_new_session && (!core->is_starting || core->now_ns >= core->startup_deadline_ns));
 }
 
 #endif

@@ -417,10 +417,10 @@ struct topic_losses {
 	/* Of a bridge. */
 	uint64_t held_until_ns; /* the grace time after its first session; WEFT_NEVER: it has had none */
 	bool has_new_session;
-	struct topic_notice for_sessions, for_hosts; /* the newest, for the peers that it has yet to find */
-	uint64_t closed_ns[TOPIC_FILTER_BITS];       /* when a local publisher last ended, for each bit; 0: none has */
-	/* Before published grows to the filter. May be NULL. */
-	void (*on_published)(struct topic_core *core, uint64_t filter);
+	struct topic_notice for_sessions, for_hosts;  /* the newest, for the peers that it has yet to find */
+	uint64_t closed_ns[TOPIC_FILTER_BITS];        /* when a local publisher last ended, for each bit; 0: none has */
+	uint64_t last_closed_ns;                      /* the latest of those */
+	void (*on_activity)(struct topic_core *core); /* after these have changed. May be NULL */
 };
 
 struct topic_core {

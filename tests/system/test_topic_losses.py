@@ -51,6 +51,21 @@ def markers(host):
     return list(host.directory.rglob("had-absent-*"))
 
 
+def interest_marker_times(host):
+    """Later versions must read these names and times."""
+    return [path.stat().st_mtime for path in host.directory.rglob("had-interest-1-" + "?" * 16)]
+
+
+def publish_line(session, line):
+    session.popen.stdin.write(f"{line}\n".encode())
+    session.popen.stdin.flush()
+
+
+def start_session(host):
+    return host.start("/usr/bin/python3", "-c", PUBLISH_EACH_LINE, stdin=subprocess.PIPE,
+                      env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+
+
 def sandbox(script):
     return "unshare", "--mount", "sh", "-ec", f'{script}; exec "$@"', "-"
 
@@ -177,10 +192,8 @@ def test_a_long_lived_session_renews_its_marker_for_a_younger_subscription(clust
     first, second = cluster.up(2, "--grace", "10m", voters=1)
     cluster.stop(first)
     local = subscribe(first, "t")
-    session = first.start("/usr/bin/python3", "-c", PUBLISH_EACH_LINE, stdin=subprocess.PIPE,
-                          env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
-    session.popen.stdin.write(b"early\n")
-    session.popen.stdin.flush()
+    session = start_session(first)
+    publish_line(session, "early")
     local.expect("early")
     eventually(lambda: first.run("sh", "-c", "find /var/tmp -name 'weft-unsent-*' -cmin +0.02").stdout, "an old marker")
     remote = subscribe(second, "t", "--json")
@@ -251,7 +264,54 @@ def test_a_weftd_remembers_its_publishers_for_a_host_that_it_has_never_met(clust
 
 
 @pytest.mark.full
-def test_a_subscription_from_a_partition_is_told_of_a_publisher_that_has_closed(cluster, network):
+def test_a_host_that_returns_right_after_a_second_restart_is_told_of_the_publishers_between_them(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    first.run("weft", "pub", "--wait", 1, "t", input="before\n")
+    eventually(lambda: interest_marker_times(first) == [0], "the marker")
+    cluster.stop(second)
+    cluster.restart(first)
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    eventually(lambda: interest_marker_times(first) == [2], "the outdated marker")
+    cluster.kill(first)
+    cluster.start(second)
+    cluster.start(first)
+    assert eventually(lambda: reports(subscriber), "the notice") == [{"topic": "t", **NOTICE}]
+    first.run("weft", "pub", "--wait", 1, "other", input="after\n")
+    bystander.expect("after")
+    assert not reports(bystander)
+    eventually(lambda: interest_marker_times(first) == [0], "the current marker")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("exits", [True, False])
+def test_a_session_that_has_lost_its_weftd_reports_to_the_subscriptions_that_it_cannot_know(cluster, exits):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    local, older = subscribe(first, "t"), subscribe(second, "t.old", "--json")
+    session = start_session(first)
+    publish_line(session, "before")
+    local.expect("before")
+    cluster.stop(first)
+    for line in "without weftd", "the session has noticed":
+        publish_line(session, line)
+        local.expect(line)
+    subscriber = subscribe(second, "t", "--json")
+    publish_line(session, "meanwhile")
+    publish_line(session, "the previous publisher has closed")
+    local.expect("has closed")
+    if exits:
+        session.popen.stdin.close()
+        assert session.wait() == 0
+    cluster.start(first)
+    eventually(lambda: {"topic": "t", **NOTICE} in reports(subscriber), "the notice")
+    first.run("weft", "pub", "--wait", 1, "t.old", input="after\n")
+    older.expect("after")
+    assert exits or not reports(older)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("restarts", [True, False])
+def test_a_subscription_from_a_partition_is_told_of_a_publisher_that_has_closed(cluster, network, restarts):
     first, second = hosts = cluster.up(2, "--grace", "10m", voters=1)
     older = subscribe(second, "t.old", "--json")
     first.run("weft", "pub", "--wait", 1, "t.old", input="before\n")
@@ -260,7 +320,11 @@ def test_a_subscription_from_a_partition_is_told_of_a_publisher_that_has_closed(
     await_states([first], {"h1": "alive", "h2": "dead"})
     subscriber, bystander = subscribe(second, "t.new", "--json"), subscribe(second, "other", "--json")
     first.run("weft", "pub", "t.new", input="meanwhile\n")
+    if restarts:
+        cluster.stop(first)
     network.block()
+    if restarts:
+        cluster.start(first)
     await_states(hosts, all_alive(hosts))
     assert eventually(lambda: reports(subscriber), "the notice") == [{"topic": "t.new", **NOTICE}]
     for topic, each in ("t.old", older), ("other", bystander):
