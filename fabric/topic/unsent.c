@@ -55,8 +55,9 @@ static bool markers_init(struct markers *markers, const struct topic_domain *dom
 	memcpy(markers->list_dir, path, strrchr(path, '/') - path);
 	/* In the shared directory, the list's name also tells network namespaces apart. */
 	(void)snprintf(markers->prefix, sizeof markers->prefix, "weft-unsent-" VERSION "-%016" PRIx64 "-",
-		       *domain->dir ? domain->id
-				    : weft_siphash((const uint64_t[2]){0}, path, strrchr(path, '-') - path));
+		       *domain->dir && !shared_dir
+			       ? domain->id
+			       : weft_siphash((const uint64_t[2]){0}, path, strrchr(path, '-') - path));
 	return true;
 }
 
@@ -139,6 +140,11 @@ bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
 			 markers.prefix);
 		return false;
 	}
+	/* A reboot empties the runtime directory. A container sees neither of these. */
+	if (filter && *domain->dir &&
+	    (markers_init(&markers, domain, SAVED_RECORDINGS_SHARED_DIR) ||
+	     markers_init(&markers, domain, SAVED_RECORDINGS_SERVICE_DIR)))
+		(void)mark(&markers, markers.list_dir, filter);
 	endpoint->marked |= filter;
 	return true;
 }
@@ -203,12 +209,14 @@ void weft__topic_unsent_load(struct topic_endpoint *endpoint)
 		char dir[WEFT__LOCAL_PATH_BYTES];
 		struct markers markers;
 
-		if (!*domain->dir && markers_init(&markers, domain, SAVED_RECORDINGS_SERVICE_DIR))
+		if (markers_init(&markers, domain, SAVED_RECORDINGS_SERVICE_DIR))
 			load(core, domain, &markers, markers.list_dir);
-		if (!markers_init(&markers, domain, *domain->dir ? NULL : SAVED_RECORDINGS_SHARED_DIR))
+		if (markers_init(&markers, domain, SAVED_RECORDINGS_SHARED_DIR))
+			load(core, domain, &markers, markers.list_dir);
+		if (!*domain->dir || !markers_init(&markers, domain, NULL))
 			continue;
-		load(core, domain, &markers, *domain->dir ? domain->dir : markers.list_dir);
-		for (unsigned int i = 1; *domain->dir && i < domain->uid_count; i++) {
+		load(core, domain, &markers, domain->dir);
+		for (unsigned int i = 1; i < domain->uid_count; i++) {
 			weft__local_user_path(dir, domain->dir, domain->uids[i]);
 			load(core, domain, &markers, dir);
 		}

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A subscriber is told of a loss also where it has never heard of the publisher."""
 import json
+import shutil
 import signal
 import subprocess
 import time
@@ -307,6 +308,22 @@ def test_a_session_that_has_lost_its_weftd_reports_to_the_subscriptions_that_it_
     first.run("weft", "pub", "--wait", 1, "t.old", input="after\n")
     older.expect("after")
     assert exits or not reports(older)
+
+
+@pytest.mark.full
+def test_a_marker_outlasts_the_runtime_directory(cluster, scratch):
+    first, second = cluster.create(2, "--grace", "10m", voters=1, security="enrolled")
+    runtime_dir = scratch / "run"
+    first.env["WEFT_RUNTIME_DIR"] = str(runtime_dir)
+    cluster.start_all()
+    remote = subscribe(second, "t", "--json")
+    cluster.stop(first)
+    local = subscribe(first, "t", "--count", 1)
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    assert local.wait() == 0
+    shutil.rmtree(runtime_dir)  # as in a reboot
+    cluster.start(first)
+    assert eventually(lambda: reports(remote), "the notice") == [{"topic": "t", **NOTICE}]
 
 
 @pytest.mark.full
