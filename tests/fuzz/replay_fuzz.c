@@ -63,6 +63,8 @@ static void check_cursor(const char *text)
 		WEFT_ASSERT(weft__cursor_format(&cursor, &formatted) == 0);
 		WEFT_ASSERT(weft__cursor_parse(&again, formatted) == 0);
 		WEFT_ASSERT(memcmp(&again.position, &cursor.position, sizeof again.position) == 0);
+		WEFT_ASSERT(strcmp(again.pattern, cursor.pattern) == 0);
+		(void)weft__replay_covers(cursor.pattern, "orders.*.>");
 		free(formatted);
 	}
 	weft__cursor_fini(&cursor);

@@ -22,9 +22,9 @@ def join(host, *options, directory=None, env=None):
     return record(host, "--name", "orders", *options, directory=directory or f"{host.name}-log", env=env)
 
 
-def drain(host, *options):
+def drain(host, *options, pattern="t.>"):
     """All that the log has, which must come without a report."""
-    done = host.run("weft", "sub", "--until-caught-up", *options, "t.>")
+    done = host.run("weft", "sub", "--until-caught-up", *options, pattern)
     assert done.stderr == ""
     return done.stdout
 

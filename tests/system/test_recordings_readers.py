@@ -27,7 +27,7 @@ def test_a_follower_hears_that_its_recording_ends_and_reads_the_new_log(cluster)
     host.run("weft", "pub", "--producer", "p", "t.a", input=numbers(4, 2))
     assert reader.wait() == 0 and reader.stdout.replace("t.a ", "") == numbers(3)
     assert reader.stderr.count("has ended") == reader.stderr.count("has a new log") == 1
-    assert drain(host, "--cursor", "cursor") == "4\n"
+    assert drain(host, "--cursor", "cursor", pattern="t.a") == "4\n"
 
 
 @pytest.mark.parametrize("is_down", [False, pytest.param(True, marks=pytest.mark.full)])
@@ -53,6 +53,21 @@ def test_a_replay_reads_the_oldest_recording_or_says_what_it_may_lack(cluster, i
         oldest.kill()
         partial = near.run("weft", "sub", "--until-caught-up", "t.a")
         assert partial.stdout == "2\n" and "may have missed" in partial.stderr
+
+
+def test_a_cursor_reports_that_it_has_passed_the_topics_that_a_pattern_adds(host):
+    def resume(pattern):
+        done = host.run("weft", "sub", "--until-caught-up", "--cursor", "cursor", pattern)
+        return done.stdout, "may have missed messages: the cursor is from another pattern" in done.stderr
+
+    record(host)
+    store(host, "t.b", "skipped\n")
+    store(host, "t.a", "1\n")
+    assert resume("t.a") == ("1\n", False)
+    store(host, "t.b", "2\n")
+    assert resume("t.>") == ("2\n", True)
+    assert resume("t.>") == resume("t.*") == resume("t.a") == ("", False)
+    assert resume("t.b") == ("", True)
 
 
 @pytest.mark.parametrize("source", ["sub", "events"])
@@ -128,7 +143,7 @@ def test_a_cursor_on_an_idle_log_reports_a_loss_only_if_it_has_one(host, scratch
     for _ in range(2):
         newest = max(scratch.glob("log/*.wal"))
         eventually(lambda: not newest.exists())
-    assert drain(host, "--cursor", "cursor1") == ""
+    assert drain(host, "--cursor", "cursor1", pattern="t.a") == ""
     assert "deleted" in host.run("weft", "sub", "--cursor", "cursor0", "--until-caught-up", "t.a").stderr
 
 

@@ -127,7 +127,7 @@ def test_history_and_cursors_outlast_all_disks(cluster, scratch):
     replace_disks(recorders, "--max-size", "256K")
     publisher.finish(10001, 11000)
     assert publisher.wait() == 0
-    assert bool(drain(hosts[0], "--cursor", "cursor") == numbers(11000, 10001))
+    assert bool(drain(hosts[0], "--cursor", "cursor", pattern="t.a") == numbers(11000, 10001))
     for host, recorder in recorders.items():
         assert read("--recorder", recorder.id).endswith(numbers(11000, 7001))
         assert sum(path.stat().st_size for path in scratch.glob(f"{host.name}-log/*.wal")) <= 256 << 10
@@ -387,7 +387,7 @@ def test_a_cursor_of_a_recorder_that_the_restored_store_never_knew_reports_the_l
     join(host, directory=directory)
     assert "may have missed" in host.run(*resume).stderr
     store(host, "t.a", "new\n")
-    assert drain(host, "--cursor", "cursor") == "new\n"
+    assert drain(host, "--cursor", "cursor", pattern="t.a") == "new\n"
 
 
 @pytest.mark.full

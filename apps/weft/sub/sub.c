@@ -189,6 +189,8 @@ static const char *loss_text(uint64_t reason)
 		return "the recording has ended";
 	case WEFT_REPLAY_LOSS_REPLACED:
 		return "the recording has a new log, which is replayed from its start";
+	case WEFT_REPLAY_LOSS_PATTERN:
+		return "the cursor is from another pattern, which lacks some of these topics";
 	default:
 		return "a part of the log is deleted or damaged";
 	}

@@ -38,6 +38,7 @@ enum weft_replay_loss {
 	WEFT_REPLAY_LOSS_DOWNTIME, /* no recorder was running, or those that may have the messages are cut off or gone */
 	WEFT_REPLAY_LOSS_ENDED,    /* the named recording has ended, so new messages do not reach the replay */
 	WEFT_REPLAY_LOSS_REPLACED, /* the recording has a new log, and the replay continues at its start */
+	WEFT_REPLAY_LOSS_PATTERN, /* the cursor is from a pattern that lacks some of these topics, and has skipped them */
 };
 
 /* Sets opts to the defaults. Thread: any. */

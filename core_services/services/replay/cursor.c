@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replay/cursor.h"
 
+#include <endian.h>
 #include <inttypes.h>
 #include <sys/param.h>
 
@@ -8,6 +9,11 @@
 #define NUMBER_BYTES 17
 /* A stamp is its block's position plus 2. Plus 1 stands for what lay in the logs of earlier recorders. */
 #define STAMP_OF(block) ((block) + 2)
+/* The text has the pattern in place of the progress of these reserved publishers, which releases up to 0.4.0 keep and ignore. */
+#define PATTERN_ID UINT64_C(0x70617400)
+#define PATTERN_WORDS (sizeof((struct replay_cursor *)NULL)->pattern / sizeof(uint64_t))
+
+_Static_assert((WEFT_REPLAY_PATTERN_MAX + 1) % sizeof(uint64_t) == 0, "the pattern has whole words");
 
 void weft__cursor_init(struct replay_cursor *cursor)
 {
@@ -135,14 +141,25 @@ static const struct weft_list *first_kept(const struct replay_cursor *cursor, si
 	return first;
 }
 
+/* Returns the end of the text. */
+static char *format_pattern(const struct replay_cursor *cursor, char *end)
+{
+	uint64_t words[PATTERN_WORDS] = {0};
+
+	memcpy(words, cursor->pattern, strlen(cursor->pattern));
+	for (size_t i = 0; i < PATTERN_WORDS && words[i]; i++)
+		end += sprintf(end, NUMBER NUMBER, PATTERN_ID + i, le64toh(words[i]));
+	return end;
+}
+
 int weft__cursor_format(const struct replay_cursor *cursor, char **out)
 {
 	const struct replay_position *position = &cursor->position;
 	uint64_t forgotten = forgotten_of(cursor), mark_count = 0;
 	size_t count;
 	const struct weft_list *kept = first_kept(cursor, &count, &forgotten);
-	char *text = malloc(2 +
-			    (10 + 4 * WEFT_RECORDERS_MAX + 3 * count + 2 * cursor->ahead.by_id.count) * NUMBER_BYTES);
+	size_t pair_count = PATTERN_WORDS + cursor->ahead.by_id.count;
+	char *text = malloc(2 + (10 + 4 * WEFT_RECORDERS_MAX + 3 * count + 2 * pair_count) * NUMBER_BYTES);
 	char *end = text;
 
 	if (!text)
@@ -161,6 +178,7 @@ int weft__cursor_format(const struct replay_cursor *cursor, char **out)
 	for (; kept != &cursor->taken.entries; kept = kept->next)
 		end += sprintf(end, NUMBER NUMBER NUMBER, SEQUENCE_ENTRY(kept)->node.hash,
 			       SEQUENCE_ENTRY(kept)->progress, SEQUENCE_ENTRY(kept)->stamp);
+	end = format_pattern(cursor, end);
 	WEFT_LIST_FOR_EACH(at, &cursor->ahead.entries)
 		end += sprintf(end, NUMBER NUMBER, SEQUENCE_ENTRY(at)->node.hash, SEQUENCE_ENTRY(at)->progress);
 	*out = text;
@@ -208,7 +226,7 @@ int weft__cursor_parse(struct replay_cursor *cursor, const char *text)
 {
 	struct replay_position *position = &cursor->position;
 	char version = *text;
-	uint64_t count;
+	uint64_t count, words[PATTERN_WORDS] = {0};
 	int rc = 0;
 
 	text = version == '1' || version == '2' ? text + 1 : NULL;
@@ -221,12 +239,13 @@ int weft__cursor_parse(struct replay_cursor *cursor, const char *text)
 		uint64_t publisher = take_number(&text), progress = take_number(&text);
 
 		cursor->taken.stamp = count ? take_number(&text) : STAMP_OF(position->place.block);
-		rc = weft__sequences_advance(&cursor->taken, publisher, progress);
-		if (count)
-			count--;
-		else
-			rc = rc ?: weft__sequences_advance(&cursor->ahead, publisher, progress);
+		if (publisher >= PATTERN_ID && publisher < PATTERN_ID + PATTERN_WORDS)
+			words[publisher - PATTERN_ID] = htole64(progress);
+		else if ((rc = weft__sequences_advance(&cursor->taken, publisher, progress)) == 0 && !count)
+			rc = weft__sequences_advance(&cursor->ahead, publisher, progress);
+		count -= count != 0;
 	}
+	memcpy(cursor->pattern, words, WEFT_REPLAY_PATTERN_MAX);
 	cursor->taken.stamp = STAMP_OF(position->place.block);
 	if (rc == 0 && (!text || !position->recorder))
 		return weft_set_error(WEFT_EINVAL, "the cursor is damaged, or from a newer version of weft");

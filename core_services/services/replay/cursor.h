@@ -24,7 +24,8 @@ struct replay_cursor {
 	uint64_t changeover;
 	struct replay_mark marks[WEFT_RECORDERS_MAX];
 	struct sequence_table taken;
-	struct sequence_table ahead; /* the publishers that have got further than position */
+	struct sequence_table ahead;               /* the publishers that have got further than position */
+	char pattern[WEFT_REPLAY_PATTERN_MAX + 1]; /* it has skipped the other topics; "": unknown, as from 0.4.0 */
 };
 
 void weft__cursor_init(struct replay_cursor *cursor);

@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "replay/reader.h"
 
+#include <inttypes.h>
 #include <sys/param.h>
+#include <weft/log.h>
 #include <weft/random.h>
 
 #define RETRY_NS REPLAY_SECOND_NS
@@ -138,4 +140,17 @@ bool weft__reader_receive(struct replay_reader *reader, const struct weft_topic_
 	if (!out->is_at_end)
 		adapt_size(reader);
 	return true;
+}
+
+void weft__reader_warn_of_silence(const struct replay_reader *reader)
+{
+	const struct replay_request *request = &reader->request;
+
+	if (!request->recorder && !(request->flags & REPLAY_RESUME))
+		weft_log(WEFT_LOG_ERROR, "replay", "no recorder that covers %s answers; waiting for one",
+			 request->query.pattern);
+	else
+		weft_log(WEFT_LOG_ERROR, "replay",
+			 "recorder %016" PRIx64 " does not answer, or does not cover %s; waiting for it",
+			 request->recorder ?: request->query.position.recorder, request->query.pattern);
 }

@@ -38,6 +38,7 @@ void weft__reader_close(struct replay_reader *reader);
 /* Replaces the request. waits: the recorder replies only when it has something new. */
 void weft__reader_ask(struct replay_reader *reader, struct replay_position position, bool waits);
 void weft__reader_repeat(struct replay_reader *reader);
+void weft__reader_warn_of_silence(const struct replay_reader *reader);
 /* For each message of reader->replies. True: it answers the request. */
 bool weft__reader_receive(struct replay_reader *reader, const struct weft_topic_message *message,
 			  struct replay_answer *out);

@@ -12,10 +12,8 @@
 #include "replay/recordings.h"
 #include "replay/selection.h"
 
-#include <inttypes.h>
 #include <limits.h>
 #include <sys/param.h>
-#include <weft/log.h>
 #include <weft/opts.h>
 
 #define JOIN_NS REPLAY_SECOND_NS          /* how long the first live message waits for those recorded before it */
@@ -75,19 +73,6 @@ static void queue_report(struct weft_replay *replay, enum weft_replay_loss reaso
 	replay->is_report_due = true;
 }
 
-static void warn_of_silence(const struct weft_replay *replay)
-{
-	const struct replay_request *request = &replay->reader.request;
-
-	if (!request->recorder && !(request->flags & REPLAY_RESUME))
-		weft_log(WEFT_LOG_ERROR, "replay", "no recorder that covers %s answers; waiting for one",
-			 pattern_of(replay));
-	else
-		weft_log(WEFT_LOG_ERROR, "replay",
-			 "recorder %016" PRIx64 " does not answer, or does not cover %s; waiting for it",
-			 request->recorder ?: request->query.position.recorder, pattern_of(replay));
-}
-
 /* Lets other recorders answer. One without a name has to start over, so all publishers so far must be remembered. */
 static void fail_over(struct weft_replay *replay)
 {
@@ -132,7 +117,7 @@ static int ask_again(struct weft_replay *replay)
 	/* A caller that has paused has not repeated its request, so the silence alone proves nothing. */
 	if ((!replay->is_at_end || (replay->cursor.is_replicated && reader->repeats > SILENCE_NS / REPLAY_SECOND_NS)) &&
 	    silent_ns >= SILENCE_NS && !replay->has_warned) {
-		warn_of_silence(replay);
+		weft__reader_warn_of_silence(reader);
 		replay->has_warned = true;
 	}
 	return 0;
@@ -353,6 +338,7 @@ int weft_replay_next(struct weft_replay *replay, uint64_t deadline_ns, const str
 			return rc;
 		if (replay->is_report_due) {
 			replay->is_report_due = false;
+			stpcpy(replay->cursor.pattern, pattern_of(replay));
 			replay->message_start = replay->message_end = replay->cursor.position.place;
 			*out = &replay->message;
 			return 0;
@@ -434,6 +420,11 @@ static int start(struct weft_replay *replay, const char *pattern, const struct r
 	rc = rc ?: weft__reader_open(&replay->reader, replay->topics, pattern);
 	if (rc < 0)
 		return rc;
+	/* The cursor keeps its pattern until the report is taken, so that a replay that ends earlier does not lose it. */
+	if (*cursor->pattern && !weft__replay_covers(cursor->pattern, pattern))
+		queue_report(replay, WEFT_REPLAY_LOSS_PATTERN);
+	else
+		stpcpy(cursor->pattern, pattern);
 	if (!opts->cursor)
 		cursor->since_ns = opts->since_ns;
 	request->query.last = opts->last && !opts->cursor;

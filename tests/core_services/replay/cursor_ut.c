@@ -92,6 +92,33 @@ static void cursors_are_read_and_written(void)
 	}
 }
 
+static void a_cursor_keeps_its_pattern(void)
+{
+	/* The second is as 0.4.0 writes the first again, which may repeat or reorder the pairs. */
+	const char *const texts[] = {
+		"1-a-58-28-0-0-70617400-652e73726564726f-70617401-3e2e75",
+		"2-a-58-28-0-0-5-4-3-0-1-70617401-3e2e75-5a-70617401-3e2e75-70617400-652e73726564726f"};
+	struct replay_cursor cursor, again;
+	char *text = NULL;
+
+	for (size_t i = 0; i < SUITE_COUNT(texts); i++, weft__cursor_fini(&cursor)) {
+		weft__cursor_init(&cursor);
+		CU_ASSERT(weft__cursor_parse(&cursor, texts[i]) == 0);
+		CU_ASSERT_STRING_EQUAL(cursor.pattern, "orders.eu.>");
+		CU_ASSERT(!cursor.taken.by_id.count && !cursor.ahead.by_id.count);
+	}
+	weft__cursor_init(&cursor);
+	weft__cursor_init(&again);
+	cursor.position.recorder = 1;
+	memset(cursor.pattern, 'x', WEFT_REPLAY_PATTERN_MAX);
+	CU_ASSERT_FATAL(weft__cursor_format(&cursor, &text) == 0);
+	CU_ASSERT(weft__cursor_parse(&again, text) == 0);
+	CU_ASSERT_STRING_EQUAL(again.pattern, cursor.pattern);
+	free(text);
+	weft__cursor_fini(&cursor);
+	weft__cursor_fini(&again);
+}
+
 /* Each publisher has one message, in the block at 100 times its id. Gives what a cursor with that echo offers after a restart. */
 static size_t offer_after(uint64_t publishers, uint64_t echo, struct replay_request *request)
 {
@@ -140,6 +167,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_pattern_covers_only_narrower_ones),
 		SUITE_CASE(a_request_counts_only_on_the_topic_that_is_authorized_for_its_pattern),
 		SUITE_CASE(cursors_are_read_and_written),
+		SUITE_CASE(a_cursor_keeps_its_pattern),
 		SUITE_CASE(a_cursor_is_offered_only_to_recorders_that_cannot_repeat_a_message),
 	};
 
