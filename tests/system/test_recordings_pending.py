@@ -4,9 +4,11 @@ import contextlib
 import json
 import signal
 import subprocess
+import time
 
 import pytest
 
+from cluster import ask
 from harness import eventually
 from repair_helpers import weft
 from replay_helpers import drain, join, record, reopen_upgrade, store
@@ -15,6 +17,7 @@ from topic_helpers import publish, subscribe
 pytestmark = pytest.mark.full
 CREATE = "weft", "topics", "recordings", "set", "orders", "t.>"
 LIST = "weft", "topics", "recordings", "ls"
+RECORD = "weft", "topics", "record", "t.>", "--dir", "log", "--name", "orders"
 REPLAY = "weft", "sub", "--until-caught-up", "t.>"
 LOSS = "may have missed messages"
 PRIVATE_TMP = "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /var/tmp && exec "$@"', "sh"
@@ -166,6 +169,43 @@ def test_creation_fails_if_it_cannot_store_the_unconfirmed_hosts(cluster):
                                                    check=False).stdout)
 
 
+def has_primary(host):
+    return any(recording["primary"] for recording in ask(host, *LIST[1:]).get("recordings", []))
+
+
+def pending_key(host):
+    """The unconfirmed hosts in this host's copy of the store: "true" until a creator has stored them."""
+    return host.run("weft", "config", "get", "--read", "stale", "-n", "weft.recordings", "orders/pending").stdout
+
+
+def test_a_recorder_is_not_ready_while_the_store_cannot_commit_the_unconfirmed_hosts(cluster):
+    first, second, third = cluster.up(3, "--election-timeout", "2s")
+    cluster.stop(third)
+    recorder = first.start(*RECORD)
+    eventually(lambda: has_primary(first))
+    cluster.kill(second)
+    recorder.expect(" the recording orders")
+    time.sleep(2)  # for its commit to time out
+    assert " as recorder " not in recorder.stdout or third.name in pending_key(first)
+    cluster.start(second)
+    recorder.expect(" as recorder ")
+    assert third.name in pending_key(first)
+
+
+def test_a_restarted_recorder_completes_the_creation_that_its_death_has_interrupted(cluster):
+    first, second = cluster.up(2, voters=1)
+    subscribe(second, "t.a")
+    cluster.stop(second)
+    recorder = first.start(*RECORD)
+    eventually(lambda: has_primary(first))
+    recorder.kill()
+    first.start(*RECORD).expect(" as recorder ")
+    assert second.name in pending_key(first)
+    second.run("weft", "pub", "t.a", input="lost\n")
+    cluster.start(second)
+    eventually(lambda: LOSS in first.run(*REPLAY).stderr)
+
+
 def test_a_host_that_has_lost_its_markers_reports_a_possible_loss(cluster):
     first, second = cluster.up(2, voters=1)
     subscribe(second, "t.a")
@@ -249,6 +289,13 @@ def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
     warnings = done.stderr.splitlines()
     assert done.stdout == "1\n" and warnings
     assert all(LOSS in line or "a host has not confirmed the recording of t.>" in line for line in warnings)
+
+
+def test_a_recorder_that_cannot_ask_the_hosts_keeps_their_markers_valid(cluster):
+    _, second = cluster.up(2, voters=1)
+    cluster.restart(second, "--overlay", "off", "--enrollment=")
+    assert "runs no overlay" in join(second).stderr
+    assert pending_key(second) == "false\n"
 
 
 @pytest.mark.parametrize("outage", ["stopped", "cut off"])

@@ -104,8 +104,8 @@ WEFT_API int weft_recorder_open(const char *pattern, const char *dir, const stru
  */
 WEFT_API int weft_recorder_run(struct weft_recorder *recorder, uint64_t deadline_ns);
 /* Returns whether the recorder serves replays. A recorder of a named recording first fetches what it lacks from the
- * others that answer, which happens in weft_recorder_run. A new one also waits for the hosts' confirmations,
- * as weft_recording_set does. Thread: one at a time. */
+ * others that answer, which happens in weft_recorder_run. It also waits until the store has the hosts' confirmations
+ * of a new recording, as weft_recording_set does. Thread: one at a time. */
 WEFT_API bool weft_recorder_is_ready(const struct weft_recorder *recorder);
 /* Returns the random number that identifies the recorder's log. It is the same after a restart. Thread: any. */
 WEFT_API uint64_t weft_recorder_id(const struct weft_recorder *recorder);

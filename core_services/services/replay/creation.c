@@ -83,10 +83,9 @@ static bool is_unconfirmed(const struct weft_value *stored, const char *host)
 	return stored->type != WEFT_VALUE_LIST || has_host(stored, host);
 }
 
-/* A creator replaces true with the list of unconfirmed hosts, or with false if it cannot ask them. Then every host's markers count. */
 static bool is_new(const struct recording_creation *creation)
 {
-	return creation->entry && creation->entry->value.type == WEFT_VALUE_BOOLEAN && creation->entry->value.boolean;
+	return creation->entry && recording_pending_is_new(&creation->entry->value);
 }
 
 /* Nothing is promised until a creator has replaced the key's first value, or could have. */
@@ -298,6 +297,10 @@ static int advance(struct recording_creation *creation, struct weft_control *con
 void weft__recording_creation_poll(struct recording_creation *creation, struct weft_control *control)
 {
 	(void)advance(creation, control, 0);
+	/* A recorder is not ready until the key's first value is replaced, so that must not depend on an answer of the hosts. */
+	if (creation->state == CREATION_PENDING && is_new(creation) &&
+	    replay_now() >= MAX(creation->wait_ns, creation->save_ns))
+		(void)save(creation, 0);
 }
 
 void weft__recording_creation_close(struct recording_creation *creation)

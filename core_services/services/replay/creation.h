@@ -40,6 +40,12 @@ int weft__recording_creation_wait(struct weft_control *control, const char *name
 int weft__recording_pending_fetch(struct weft_control *control, const char *name, uint64_t created,
 				  struct weft_config_entry **out);
 
+/* A creator replaces true with the list of unconfirmed hosts, or with false if it cannot ask them. Then every host's markers count. */
+static inline bool recording_pending_is_new(const struct weft_value *value)
+{
+	return value->type == WEFT_VALUE_BOOLEAN && value->boolean;
+}
+
 /* Whether a request is in flight, for which the connection needs frequent polls. */
 static inline bool recording_creation_is_busy(const struct recording_creation *creation)
 {

@@ -101,7 +101,7 @@ int weft__membership_open(struct recorder_membership *membership, const struct w
 		rc = join(membership, 0, false, JOIN_NS);
 	}
 	weft__recording_creation_init(&membership->creation, membership->name);
-	if (!is_new) /* a restart neither waits nor warns */
+	if (!is_new) /* a restart waits only if the creation is unfinished, and never warns */
 		membership->creation.state = CREATION_PENDING;
 	if (is_new || (rc != -WEFT_ENOENT && rc != -WEFT_ETIMEDOUT))
 		return rc;
@@ -153,15 +153,18 @@ static void read_confirmation(struct recorder_membership *membership)
 	bool has_hosts = (rc == 0 ? entry.value.type == WEFT_VALUE_LIST || is_storing : rc != -WEFT_ENOENT) &&
 			 creation->state != CREATION_COMPLETE;
 
-	membership->storing_ns = rc == 0 && is_storing && entry.value.type != WEFT_VALUE_LIST ? creation->save_ns : 0;
 	if (rc == 0 && entry.created != membership->pending_created) {
-		if (membership->pending_created || creation->state == CREATION_COMPLETE) { /* it was created again */
+		membership->is_creating = !membership->pending_created && creation->state != CREATION_COMPLETE;
+		if (!membership->is_creating) { /* it was created again */
 			weft__recording_creation_close(creation);
 			weft__recording_creation_init(creation, membership->name);
 			creation->state = CREATION_PENDING;
 		}
 		membership->pending_created = entry.created;
 	}
+	if (creation->state == CREATION_COMPLETE || rc == -WEFT_ETRUNCATED ||
+	    (rc == 0 && !recording_pending_is_new(&entry.value)))
+		membership->is_creating = false;
 	rc = weft_config_get(membership->control, RECORDINGS_NAMESPACE, creation->loss_path, WEFT_CONFIG_STALE, buffer,
 			     sizeof buffer, &entry);
 	membership->loss_revision = rc == 0 ? entry.revision : 0;

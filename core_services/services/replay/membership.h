@@ -21,11 +21,11 @@ struct recorder_membership {
 	char name[65], cluster[WEFT_NAME_MAX + 1], member[WEFT_NAME_MAX + 1];
 	enum { UNREGISTERED, REGISTERING, REGISTERED, REGISTRATION_DENIED } registration;
 	bool has_other_cluster, is_swapping;
+	bool is_creating;         /* no creator has stored yet which hosts have not confirmed the recording */
 	bool may_lack_messages;   /* a host has not confirmed the recording, or the log has yet to note its loss */
 	uint64_t pending_created; /* the revision that has created the last key for such hosts, or 0 */
 	uint64_t loss_revision;   /* of the key that asks for such a note, or 0 */
 	uint64_t noted_revision;  /* the owner sets it: the last for which it has added the note */
-	uint64_t storing_ns;      /* the deadline of the commit of the first list of such hosts, or 0 */
 	uint64_t review_ns, settle_ns;
 	uint64_t relisted_cluster, relist_ns; /* see weft__membership_relist: where it is done, and when to try again */
 };
@@ -51,8 +51,7 @@ void weft__membership_propose(struct recorder_membership *membership, const stru
  */
 static inline bool membership_awaits_hosts(const struct recorder_membership *membership)
 {
-	return membership->control &&
-	       (membership->creation.state == CREATION_WAITING || replay_now() < membership->storing_ns);
+	return membership->control && (membership->creation.state == CREATION_WAITING || membership->is_creating);
 }
 
 #endif
