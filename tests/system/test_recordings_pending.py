@@ -206,6 +206,13 @@ def test_a_restarted_recorder_completes_the_creation_that_its_death_has_interrup
     eventually(lambda: LOSS in first.run(*REPLAY).stderr)
 
 
+def test_a_founder_saves_its_list_before_it_admits_its_first_peer(cluster):
+    founder, = cluster.up(1, "--grace", "1s")
+    cluster.add().run("weft", "join", cluster.token, "--dir", "h2", "--timeout", "50s")
+    cluster.kill(founder)
+    assert founder.run("weft", "pub", "t.a", input="1\n", check=False).returncode != 0
+
+
 def test_a_host_that_has_lost_its_markers_reports_a_possible_loss(cluster):
     first, second = cluster.up(2, voters=1)
     subscribe(second, "t.a")

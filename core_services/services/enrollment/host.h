@@ -16,7 +16,8 @@ struct enrollment_host {
 	long lifetime_s; /* of certificates */
 	struct weft_node *node;
 	struct own_connection *connection;
-	int stop_fd; /* readable once weftd stops */
+	const _Atomic bool *has_saved_peers; /* see service_context */
+	int stop_fd;                         /* readable once weftd stops */
 };
 
 static inline bool enrollment_is_stopping(const struct enrollment_host *host)

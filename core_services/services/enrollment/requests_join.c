@@ -3,6 +3,7 @@
 #include "enrollment/requests.h"
 
 #include <openssl/pem.h>
+#include <stdatomic.h>
 #include <string.h>
 #include <unistd.h>
 #include <weft/log.h>
@@ -11,6 +12,7 @@
 #include <weft_internal/replay_topics.h>
 
 #define PROBE_COUNT 3
+#define SAVE_POLL_MS 5
 
 int enrollment_read_csr(const char *text, EVP_PKEY **out)
 {
@@ -82,6 +84,16 @@ static int describe_recordings(struct enrollment_call *call)
 	return call_reply(call, "recordings", list) ?: rc;
 }
 
+/* If a founder's weftd were killed before it has saved that it has a peer, its publishers would not report their losses. */
+static void await_saved_peers(const struct enrollment_call *call)
+{
+	while (call->records.status->member_count == 1 &&
+	       !atomic_load_explicit(call->host->has_saved_peers, memory_order_relaxed) &&
+	       weft_clock_now(weft_clock_real()) < call->records.deadline_ns)
+		if (poll(&(struct pollfd){call->host->stop_fd, POLLIN, 0}, 1, SAVE_POLL_MS) > 0)
+			return;
+}
+
 static int enroll(struct enrollment_call *call, const char *name, EVP_PKEY *key, X509 *enrolled)
 {
 	const struct ca_request request = {.name = name, .lifetime_s = call->host->lifetime_s, .public_key = key};
@@ -100,6 +112,7 @@ static int enroll(struct enrollment_call *call, const char *name, EVP_PKEY *key,
 		weft__secret_free(text);
 		return rc;
 	}
+	await_saved_peers(call);
 	token_digest(message_text(call->message, "secret"), message_number(call->message, "expires"), digest);
 	weft_log(WEFT_LOG_INFO, "enrollment", "admitted %s from %s token %.*s", name,
 		 ip_address_format(&call->request->peer, peer), TOKEN_ID_DIGITS, digest);

@@ -297,6 +297,7 @@ static int init_enrollment(struct weftd_service *service)
 	service->context->on_plain_pins = on_plain_pins;
 	service->context->plain_pins_user = enrollment;
 	host->node = service->context->node;
+	host->has_saved_peers = &service->context->has_saved_peers;
 	host->data_dir = config->member->data_dir;
 	host->connection = config->connection;
 	snprintf(host->name, sizeof host->name, "%s", weft_node_name(host->node));

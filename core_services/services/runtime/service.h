@@ -22,6 +22,8 @@ struct service_context {
 	struct queries *queries;               /* add kinds in init */
 	struct host_query_sources *host_query; /* from the first open on */
 
+	_Atomic bool has_saved_peers; /* publishers know without weftd that the cluster has other hosts; relaxed */
+
 	/*
 	 * For bulk data. Peers reach them as MEMBER/data0, MEMBER/data1 and so on. They run from before init until after close. The
 	 * overlay's thread may wait for them (weft_work_call), but they never wait for it. Their callbacks must be short: they also

@@ -1,15 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "recordings.h"
 
+#include "enrollment/records.h"
 #include "queries/host.h"
 
 #include <stdlib.h>
+#include <strings.h>
 #include <weft/config.h>
 #include <weft/problem.h>
 #include <weft/replay.h>
 #include <weft_internal/replay_topics.h>
 
 #define PREFIX RECORDINGS_NAMESPACE "/"
+#define HOSTS_PREFIX RECORDS_NAMESPACE "/" RECORDS_HOSTS
 #define KEYS_MAX (4 * WEFT_RECORDINGS_MAX)
 #define KEY_BYTES 2048                  /* holds any key, or the search would not advance */
 #define SAVE_NS UINT64_C(3600000000000) /* or a cleaner of /var/tmp would take the saved list for unused */
@@ -27,10 +30,20 @@ static void set_newest_applied(struct daemon_recordings *recordings, uint64_t cr
 				    created ? weft__topic_bridge_unrecorded(recordings->bridge, false) : 0);
 }
 
+/* With the lock. The bridge saves its list only once it is ready. */
+static void note_saved_peers(struct daemon_recordings *recordings)
+{
+	if (recordings->host_query && recordings->is_applied && !recordings->is_list_due)
+		atomic_store_explicit(recordings->has_saved_peers, recordings->has_peers, memory_order_relaxed);
+}
+
 void recordings_set_ready(struct daemon_recordings *recordings, struct host_query_sources *host_query)
 {
 	recordings->host_query = host_query;
 	set_newest_applied(recordings, recordings->newest_applied);
+	pthread_mutex_lock(&recordings->lock);
+	note_saved_peers(recordings);
+	pthread_mutex_unlock(&recordings->lock);
 }
 
 static void apply(struct weft_work_item *item, unsigned int events)
@@ -66,6 +79,7 @@ static void apply(struct weft_work_item *item, unsigned int events)
 		rc = weft_topic_bridge_set_recordings(recordings->bridge, items, list->count);
 	set_newest_applied(recordings, rc == 0 && list->count ? list->items[list->count - 1].created : 0);
 	recordings->is_applied = recordings->is_known;
+	note_saved_peers(recordings);
 	pthread_mutex_unlock(&recordings->lock);
 	if (rc < 0)
 		weft_problem_raise(WEFT_PROBLEM_CRITICAL, "recordings", "list", WEFT_NEVER, "is not applied: %s",
@@ -74,8 +88,9 @@ static void apply(struct weft_work_item *item, unsigned int events)
 		weft_problem_clear("recordings", "list");
 }
 
-void recordings_init(struct daemon_recordings *recordings)
+void recordings_init(struct daemon_recordings *recordings, _Atomic bool *has_saved_peers)
 {
+	recordings->has_saved_peers = has_saved_peers;
 	pthread_mutex_init(&recordings->lock, NULL);
 	recordings->change.run = apply;
 }
@@ -168,6 +183,17 @@ static void note_peer(const char *name, const char *address, bool has_overlay, v
 	*(bool *)has_peers |= *address != '\0';
 }
 
+/* Such a host may enter Raft at any moment, and weftd could then be killed before it has saved the list. */
+static bool has_enrolled_peer(const struct weft_member *member, const char *host)
+{
+	char key[KEY_BYTES], after[KEY_BYTES] = "";
+
+	for (; weft_member_config_next(member, HOSTS_PREFIX, after, key, sizeof key) == 0; stpcpy(after, key))
+		if (strcasecmp(key + strlen(HOSTS_PREFIX), host) != 0)
+			return true;
+	return false;
+}
+
 static bool may_name(const struct weft_member *member, const char *path, const char *host)
 {
 	struct weft_config_entry entry;
@@ -241,6 +267,7 @@ void recordings_follow(struct daemon_recordings *recordings, struct weft_member 
 
 	review_markers(recordings, member, host, is_current, now_ns);
 	weft_member_peers(member, note_peer, &has_peers);
+	has_peers = has_peers || has_enrolled_peer(member, host);
 	is_due |= has_peers != recordings->has_peers;
 	if (!is_due && revision == recordings->revision && is_current == recordings->is_current)
 		return;

@@ -34,7 +34,7 @@ struct daemon_recordings {
 	struct recording_list list;
 	bool is_known, is_applied, is_enrolled;
 	bool is_current;   /* the member serves */
-	bool has_peers;    /* Raft has members on other hosts, which can create a recording while this one is down */
+	bool has_peers;    /* the cluster has other hosts, which can create a recording while this one is down */
 	bool is_list_due;  /* for the bridge, which also saves it */
 	bool is_clear_due; /* of the unrecorded markers */
 	struct weft_worker *worker;
@@ -43,11 +43,12 @@ struct daemon_recordings {
 
 	/* The overlay's. */
 	struct host_query_sources *host_query; /* NULL until the bridge is ready, since sessions ignore its list */
+	_Atomic bool *has_saved_peers;         /* see service_context */
 	uint64_t newest_applied;               /* the revision that created the newest recording in the bridge's list */
 };
 
-/* Into zeros. */
-void recordings_init(struct daemon_recordings *recordings);
+/* Into zeros. Keeps has_saved_peers. */
+void recordings_init(struct daemon_recordings *recordings, _Atomic bool *has_saved_peers);
 /* Looks for changes. host is the member's name. Thread: the runner. */
 void recordings_follow(struct daemon_recordings *recordings, struct weft_member *member, const char *host);
 /* The bridge is ready. Keeps host_query. Thread: the overlay's. */

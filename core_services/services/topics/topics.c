@@ -18,7 +18,7 @@ struct daemon_topics {
 
 static int init_topics(struct weftd_service *service)
 {
-	recordings_init(&((struct daemon_topics *)service->state)->recordings);
+	recordings_init(&((struct daemon_topics *)service->state)->recordings, &service->context->has_saved_peers);
 	return 0;
 }
 
