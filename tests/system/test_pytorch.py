@@ -158,7 +158,7 @@ EXIT_STATUS = """
 import atexit, sys, types
 sys.modules["weft_torch"] = package = types.ModuleType("weft_torch")
 package.__path__ = [sys.argv[1]]
-sys.modules["weft_torch._hooks"] = types.SimpleNamespace(uncompiled=lambda x: x, uncompiled_methods=lambda x: x)
+sys.modules["weft_torch._hooks"] = types.SimpleNamespace(uncompiled_methods=lambda x: x)
 from weft_torch._failure import failing_exit, watch_exit_status
 atexit.register(lambda: print(failing_exit() is not None))
 def main(status=None):
@@ -170,10 +170,13 @@ def main(status=None):
 @pytest.mark.parametrize("python", [sys.executable, BIN / "python"], ids=["system", "conda"])
 @pytest.mark.parametrize("ending, status", [("main(); sys.exit(3)", 3), ("main(); sys.exit('')", 1),
                                             ("raise SystemExit(main(3))", 3), ("main(); sys.exit()", 0),
+                                            ("sys.exit(main(3))", 3), ("sys.exit(main(0))", 0),
+                                            ("from sys import exit; main(); exit(3)", 3),
                                             ("main()\ntry: sys.exit(3)\nexcept SystemExit as error: error.code", 0)])
 def test_exit_handlers_learn_whether_the_process_fails(python, ending, status):
     """It runs without PyTorch, which the system's Python lacks."""
     done = subprocess.run([python, "-c", EXIT_STATUS + ending, SOURCE / "apps/bindings/python/weft_torch"],
+                          env={**os.environ, "PYTHONPATH": str(BUILD / "apps/bindings/python")},
                           capture_output=True, text=True, timeout=60)
     assert (done.returncode, done.stdout) == (status, f"{status != 0}\n"), done.stderr
 

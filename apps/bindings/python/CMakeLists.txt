@@ -25,7 +25,7 @@ endif()
 add_custom_command(OUTPUT native.c COMMAND "${WEFT_PYTHON}" "${CMAKE_CURRENT_SOURCE_DIR}/generate.py" native.c
                    COMMAND "${CMAKE_COMMAND}" -E touch native.c DEPENDS generate.py events.h VERBATIM)
 set_source_files_properties(native.c PROPERTIES COMPILE_OPTIONS "-w")
-add_library(weft_python MODULE events.c fast.c fork.c mapping.c native.c readonly.c)
+add_library(weft_python MODULE events.c exit.c fast.c fork.c mapping.c native.c readonly.c)
 target_include_directories(weft_python PRIVATE .)
 target_include_directories(weft_python SYSTEM PRIVATE "${python_include}")
 target_link_libraries(weft_python PRIVATE weft::coordination weft::cache weft::job)

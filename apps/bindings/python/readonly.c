@@ -49,7 +49,9 @@ PyMODINIT_FUNC PyInit__readonly(void)
 	static PyType_Spec spec = {.name = "weft._readonly.ReadOnly",
 				   .basicsize = sizeof(struct readonly),
 				   .slots = slots};
-	static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "weft._readonly", .m_size = -1};
+	static PyMethodDef functions[] = {{"normalize_system_exit", py_normalize_system_exit, METH_O, NULL}, {0}};
+	static PyModuleDef definition = {PyModuleDef_HEAD_INIT, .m_name = "weft._readonly", .m_size = -1,
+					 .m_methods = functions};
 	PyObject *type = PyType_FromSpec(&spec), *module = type != NULL ? PyModule_Create(&definition) : NULL;
 
 	if (module != NULL && PyModule_AddObjectRef(module, "ReadOnly", type) < 0)

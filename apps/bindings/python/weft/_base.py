@@ -20,6 +20,7 @@ assert _spec
 _types = importlib.util.module_from_spec(_spec)
 _ReadOnly = _types.ReadOnly
 FastPath: Any = _types.FastPath
+normalize_system_exit: Callable[[types.ModuleType], None] = _types.normalize_system_exit
 new_simple_queue: Any = importlib.import_module("_queue").SimpleQueue  # gevent replaces the one in queue
 
 Buffer = Any  # any contiguous object with the buffer protocol, which has no type before Python 3.12

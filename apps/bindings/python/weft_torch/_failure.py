@@ -4,11 +4,12 @@ import functools
 import gc
 import sys
 import threading
-from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
-from ._hooks import uncompiled, uncompiled_methods
+from weft._base import normalize_system_exit
+
+from ._hooks import uncompiled_methods
 
 _CODE = vars(SystemExit)["code"]
 _final_exit: SystemExit | None = None
@@ -41,16 +42,6 @@ class _CodeWatcher:
         return code
 
 
-def _with_exception_object(original: Callable[..., Any]) -> Any:
-    """Python 3.11's sys.exit creates a SystemExit object, whose code can be watched, only if something catches it."""
-    def wrapper(*status: object) -> Any:
-        try:
-            return original(*status)
-        except SystemExit:
-            raise
-    return functools.wraps(original)(uncompiled(wrapper))
-
-
 @functools.cache
 def watch_exit_status() -> None:
     """Wraps SystemExit.code, which the interpreter reads, with no Python caller, just before the exit handlers.
@@ -62,7 +53,7 @@ def watch_exit_status() -> None:
     gc.get_referents(vars(SystemExit))[0]["code"] = _CodeWatcher()
     (getattr(sys, "_clear_internal_caches", None) or sys._clear_type_cache)()
     if sys.version_info < (3, 12):
-        sys.exit = _with_exception_object(sys.exit)
+        normalize_system_exit(sys)
 
 
 def failing_exit() -> SystemExit | None:
