@@ -74,13 +74,20 @@ bool weft__endpoint_is_full(const struct weft__endpoint *endpoint)
 static void move_to_heap(struct weft_loan *loan)
 {
 	struct weft_loan *copy = weft__loan_copy_to_heap(loan);
+	struct weft__endpoint *endpoint = loan->waits_at;
+	bool was_full = weft__endpoint_is_full(endpoint);
 
 	if (!copy)
 		return;
 	weft_list_push_back(&loan->link, &copy->link);
 	weft_list_push_back(&loan->in_lane, &copy->in_lane);
-	copy->waits_at->heap_bytes += sizeof *copy + copy->len_bytes;
+	endpoint->heap_bytes += sizeof *copy + copy->len_bytes;
 	weft__loan_free(loan);
+	if (!was_full && weft__endpoint_is_full(endpoint))
+		weft_log(WEFT_LOG_WARN, "link",
+			 "channel %s is full of messages from peers that are gone, so its senders wait: receive "
+			 "those messages, or raise memory_max_bytes",
+			 endpoint->channel->name);
 }
 
 void weft__waiting_left(struct weft__link *link)

@@ -7,6 +7,7 @@
 
 #include <CUnit/Basic.h>
 #include <string.h>
+#include <weft/log.h>
 
 #define MEMORY_BYTES ((size_t)16 << 20)
 #define LONG_BYTES 20000u /* too long to be inline */
@@ -14,7 +15,7 @@
 #define VAIN_TURNS 1000u
 
 static unsigned char outgoing[LONG_BYTES], incoming[LONG_BYTES];
-static unsigned int sent_count, received_count;
+static unsigned int sent_count, received_count, warning_count;
 static size_t message_bytes;
 
 static void on_receive(struct weft_op *op, int status, const struct weft_received *received, void *user)
@@ -59,6 +60,14 @@ static void turn_often(struct pair *pair)
 {
 	for (unsigned int i = 0; i < VAIN_TURNS; i++)
 		pair_turn(pair);
+}
+
+static void send_often(struct pair *pair)
+{
+	for (unsigned int i = 0; i < VAIN_TURNS; i++) {
+		send_next(pair);
+		pair_turn(pair);
+	}
 }
 
 /* Closes the sending node once its messages have arrived, and opens another. */
@@ -125,24 +134,31 @@ static void check_another_channel_works(struct pair *pair)
 	CU_ASSERT_TRUE(PAIR_UNTIL(pair, count > 0));
 }
 
+static void count_warning(enum weft_log_level level, const char *component, const char *line, void *user)
+{
+	(void)level, (void)component, (void)user;
+	if (strstr(line, "is full of messages"))
+		warning_count++;
+}
+
 static void a_full_channel_makes_new_senders_wait_until_it_is_read(void)
 {
 	unsigned int before;
 	struct pair pair;
 
 	set_up(&pair, LONG_BYTES);
-	for (;;) {
+	while (!warning_count) {
 		before = sent_count;
 		pair_connect(&pair);
-		for (unsigned int i = 0; i < VAIN_TURNS; i++) {
-			send_next(&pair);
-			pair_turn(&pair);
-		}
-		if (sent_count == before)
-			break;
+		CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, sent_count > before || warning_count || send_next(&pair)));
+		send_often(&pair);
 		CU_ASSERT_FATAL(sent_count < 4096);
 		replace_sender(&pair);
 	}
+	before = sent_count;
+	pair_connect(&pair);
+	send_often(&pair);
+	CU_ASSERT_EQUAL(sent_count, before);
 	check_another_channel_works(&pair);
 	receive_all(&pair);
 	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, sent_count > before || send_next(&pair)));
@@ -157,5 +173,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_full_channel_makes_new_senders_wait_until_it_is_read),
 	};
 
+	weft_log_set_sink(count_warning, WEFT_LOG_WARN, NULL);
 	return suite_main("gone_senders", cases, SUITE_COUNT(cases), argc, argv);
 }
