@@ -13,6 +13,8 @@ from cache_users import Users
 from cluster import Cluster, ask
 from harness import Host, Process, eventually
 
+WITHOUT_INOTIFY = "unshare", "-Ur", "sh", "-c", 'echo 0 >/proc/sys/user/max_inotify_instances && exec "$@"', "-"
+
 
 def serve(host: Host, *options: str, **settings: dict[str, str]) -> Process:
     holder = host.start("weft", "cache", "serve", "--dir", host.directory / "disk", "--budget=4MiB", *options,
@@ -175,6 +177,21 @@ def test_a_file_that_comes_back_keeps_its_pin(host: Host, scratch: Path) -> None
     eventually(lambda: counter(host, "blobs") == 0)
 
 
+def test_a_restored_file_replaces_a_truncated_one_that_is_open(host: Host, scratch: Path) -> None:
+    holder, path = serve(host), random_file(scratch, 5 * MIB)
+    blob = put(host, path, "--pin", "--wait")
+    assert_gets(host, blob, path)  # which leaves the file open
+    saved = scratch / f"disk/{blob}.blob"
+    saved.chmod(0o600)
+    os.truncate(saved, MIB)
+    eventually(lambda: "damaged" in state(host, blob))
+    host.run("cp", path, scratch / "backup")
+    (scratch / "backup").rename(saved)
+    eventually(lambda: state(host, blob) == {"pinned", "on_disk"})
+    assert_gets(host, blob, path)
+    assert holder.stop() == 0
+
+
 @pytest.mark.full
 def test_a_deleted_index_is_noticed_after_an_overflow_of_events(host: Host, scratch: Path) -> None:
     holder, path = serve(host), random_file(scratch, MIB)
@@ -192,8 +209,8 @@ def test_a_deleted_index_is_noticed_after_an_overflow_of_events(host: Host, scra
 
 
 def test_a_deleted_file_is_noticed_without_inotify(host: Host, scratch: Path) -> None:
-    script = 'echo 0 >/proc/sys/user/max_inotify_instances && exec weft cache serve --budget=4MiB --dir "$0"'
-    holder, path = host.start("unshare", "-Ur", "sh", "-c", script, scratch / "disk"), random_file(scratch, 3 * MIB)
+    holder = host.start(*WITHOUT_INOTIFY, "weft", "cache", "serve", "--budget=4MiB", "--dir", scratch / "disk")
+    path = random_file(scratch, 3 * MIB)
     holder.expect("ready")
     blob = put(host, path, "--pin", "--wait")
     (scratch / f"disk/{blob}.blob").unlink()
@@ -205,9 +222,12 @@ def test_a_deleted_file_is_noticed_without_inotify(host: Host, scratch: Path) ->
 
 
 @pytest.mark.full
-def test_copies_do_not_count_a_file_that_is_deleted_on_another_host(cluster: Cluster, scratch: Path) -> None:
-    first, _ = cluster.up(2, *PATIENT, voters=1,
-                          host_options={"h2": ["--cache-dir", scratch / "disk", "--cache-budget=4MiB"]})
+@pytest.mark.parametrize("wrapper", [(), WITHOUT_INOTIFY], ids=["inotify", "no_inotify"])
+def test_copies_do_not_count_a_file_that_is_deleted_on_another_host(cluster: Cluster, scratch: Path,
+                                                                    wrapper: tuple[str, ...]) -> None:
+    first, = cluster.up(1, *PATIENT, voters=1)
+    second = cluster.join("--cache-dir", scratch / "disk", "--cache-budget=4MiB", weftd=(*wrapper, "weftd"))
+    cluster.await_ready()
     for path in random_file(scratch, MIB), random_file(scratch, 5 * MIB):
         blob = put(first, path, "--copies=2", "--wait")
         (scratch / f"disk/{blob}.blob").unlink()
@@ -215,6 +235,7 @@ def test_copies_do_not_count_a_file_that_is_deleted_on_another_host(cluster: Clu
         first.run("cmp", scratch / f"disk/{blob}.blob", path)
     (scratch / "disk/weft-cache.index").unlink()
     eventually(lambda: ask(first, "cache", "copies", blob)["complete"] and (scratch / "disk/weft-cache.index").exists())
+    assert ("cannot watch" in second.member.stderr) == bool(wrapper)
 
 
 @pytest.mark.full

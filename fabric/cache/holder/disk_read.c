@@ -6,6 +6,7 @@
 #include "common/multi_hash.h"
 #include "holder/disk.h"
 
+#include <fcntl.h>
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -247,8 +248,13 @@ static int open_for_clients(struct blob_load *load, struct cache_file *file)
 	struct weft_cache_holder *holder = file->holder;
 
 	file->modified = load->modified;
-	if (!load->owns_fd || file->fd >= 0)
+	if (!load->owns_fd)
 		return 0;
+	/* A restored file replaces the damaged one. The descriptor keeps its number, because jobs may be using it. */
+	if (file->fd >= 0)
+		return dup3(load->scan.fd, file->fd, O_CLOEXEC) < 0
+			       ? weft__cache_system_error("cannot open a blob's file")
+			       : 0;
 	/* A get uses an open file as it is, and would not bring the blob into memory. */
 	if (load->mode != LOAD_FOR_CLIENT && file->size_bytes <= holder->stats.share_bytes)
 		return 0;

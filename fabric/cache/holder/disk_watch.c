@@ -61,6 +61,29 @@ static void forget_index(struct cache_disk *disk)
 	weft__disk_retry_later(disk);
 }
 
+static void check_index(struct cache_disk *disk)
+{
+	if (faccessat(disk->fd, DISK_INDEX, F_OK, 0) < 0)
+		forget_index(disk);
+}
+
+static int visit_file(struct cache_blob *blob, void *disk)
+{
+	check_file(disk, blob);
+	return 0;
+}
+
+enum cache_durability weft__holder_check_durability(struct weft_cache_holder *holder, const struct weft_blob_id *id)
+{
+	enum cache_durability durability = weft__holder_durability(holder, id);
+
+	if (durability != DURABLE_ON_DISK || holder->disk->watch.fd >= 0)
+		return durability;
+	weft__blob_visit(weft__blob_find(holder, id), visit_file, holder->disk);
+	check_index(holder->disk);
+	return weft__holder_durability(holder, id);
+}
+
 static void check_all_files(struct cache_disk *disk)
 {
 	const struct s3fifo_queue *queues[] = {&disk->holder->fifo.main, &disk->holder->fifo.small};
@@ -68,8 +91,7 @@ static void check_all_files(struct cache_disk *disk)
 	for (size_t queue = 0; queue < 2; queue++)
 		WEFT_LIST_FOR_EACH(at, &queues[queue]->entries)
 			check_file(disk, WEFT_CONTAINER_OF(at, struct cache_blob, entry.link));
-	if (faccessat(disk->fd, DISK_INDEX, F_OK, 0) < 0)
-		forget_index(disk);
+	check_index(disk);
 }
 
 /* The holder's own events almost never lead to a stat: they are arrivals, or concern blobs without a pin. */

@@ -278,13 +278,6 @@ static int verify_now(struct cache_blob *blob, void *task)
 		       : 0;
 }
 
-static int check_unwatched(struct cache_blob *blob, void *user)
-{
-	(void)user;
-	weft__blob_check_unwatched(blob);
-	return 0;
-}
-
 int weft__handle_sync(struct cache_request *request)
 {
 	struct weft_cache_holder *holder = request->holder;
@@ -297,12 +290,9 @@ int weft__handle_sync(struct cache_request *request)
 		return -WEFT_ENOENT;
 	if (!blob->pins)
 		return weft_set_error(WEFT_EINVAL, "the blob is not pinned on this host, so it is not saved");
-	if (!request->step)
-		weft__blob_visit(blob, check_unwatched, NULL);
-	request->step = 1;
 	if (weft__blob_visit(blob, verify_now, &request->task) == -WEFT_EAGAIN)
 		return -WEFT_EAGAIN;
-	durability = weft__holder_durability(holder, &blob->id);
+	durability = weft__holder_check_durability(holder, &blob->id);
 	if (durability == DURABLE_FAILED)
 		return weft_set_error(
 			WEFT_EIO, "the blob is pinned, but cannot be saved on disk; `weft top` or the log says why");

@@ -184,6 +184,8 @@ enum cache_durability {
 
 /* Of a blob that is pinned or kept, with its parts. */
 enum cache_durability weft__holder_durability(struct weft_cache_holder *holder, const struct weft_blob_id *id);
+/* The same, for an answer that others rely on. Without inotify it looks for the files, which may block. */
+enum cache_durability weft__holder_check_durability(struct weft_cache_holder *holder, const struct weft_blob_id *id);
 /* Whether this plain pin was loaded from disk after the start, even if it has ended since. */
 bool weft__holder_has_restored(const struct weft_cache_holder *holder, const struct weft_blob_id *id, uint32_t uid);
 /* Whether it is loading its directory on disk, and that has this blob for uid. NULL stands for any blob. */

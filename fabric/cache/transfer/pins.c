@@ -232,14 +232,18 @@ struct weft__transfer_message weft__pins_answer(struct weft_cache_cluster *clust
 	WEFT_LIST_FOR_EACH(at, &cluster->pins) {
 		struct cluster_pin *pin = PIN_OF(at);
 		enum copy_state state;
+		bool is_on_disk;
 
 		if (pin->uid != query->uid || !cache_id_equal(&pin->id, &query->id))
 			continue;
+		/* The check comes first, because a missing file changes the state. */
+		is_on_disk = own_copy(pin) &&
+			     weft__holder_check_durability(cluster->holder, &pin->id) == DURABLE_ON_DISK;
 		state = weft__pins_own_state(pin);
 		answer.number = MAX(answer.number, state);
 		if (state == COPY_NONE && !cluster->is_draining)
 			answer.status = own_copy(pin) ? -WEFT_EIO : pin->failure;
-		if (state == COPY_KEPT && weft__holder_durability(cluster->holder, &pin->id) == DURABLE_ON_DISK)
+		if (state == COPY_KEPT && is_on_disk)
 			answer.flags |= TRANSFER_ON_DISK;
 		if (query->member_count < 2 || query->members[0] != pin->key)
 			continue;

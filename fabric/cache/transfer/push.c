@@ -61,7 +61,7 @@ static int make_durable(struct weft_cache_cluster *cluster, const struct accepte
 	}
 	if (push->pinning_host && !weft__holder_count_plain_pins(cluster->holder, 0))
 		return -WEFT_EBUSY;
-	durability = is_pinned ? weft__holder_durability(cluster->holder, &push->message.id) : DURABLE_IN_MEMORY;
+	durability = is_pinned ? weft__holder_check_durability(cluster->holder, &push->message.id) : DURABLE_IN_MEMORY;
 	return durability == DURABLE_SOON ? -WEFT_EBUSY : durability == DURABLE_FAILED ? -WEFT_EIO : 0;
 }
 
