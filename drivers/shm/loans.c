@@ -40,6 +40,13 @@ void weft__shm_report_empty_pool(struct weft_port *port)
 		set_stalled(&WEFT_CONTAINER_OF(port, struct shm_port, base)->armed->pool_stalls, true);
 }
 
+uint64_t weft__shm_lent_capacity_bytes(const struct weft_path *path)
+{
+	if (path->port->release != shm_port_release)
+		return 0;
+	return WEFT_CONTAINER_OF(path, const struct shm_path, base)->lent_capacity_bytes;
+}
+
 static int make_table(struct shm_path *path)
 {
 	path->lent = calloc(SHM_LOANS, sizeof *path->lent); /* once a path, at its first loan */
@@ -95,6 +102,7 @@ int shm_loan_book(struct shm_path *path, const struct weft_tx_frame *frame, stru
 	lent->len_bytes = frame->loan_len_bytes;
 	path->lent_count++;
 	path->lent_bytes += lent->len_bytes;
+	path->lent_capacity_bytes += lent->buf->capacity_bytes;
 	shm_debtor_count(path, 1, lent->len_bytes);
 	port->stats.loans_out++;
 	port->stats.tx_loans++;
@@ -117,6 +125,7 @@ static void come_home(struct shm_path *path, uint16_t index)
 	WEFT_DASSERT(!lent->cookie || port->home_head - port->home_tail < port->cookies_out);
 	path->lent_count--;
 	path->lent_bytes -= lent->len_bytes;
+	path->lent_capacity_bytes -= lent->buf->capacity_bytes;
 	shm_debtor_count(path, -1, lent->len_bytes);
 	port->stats.loans_out--;
 	if (lent->has_completion)

@@ -214,7 +214,7 @@ int weft_reply_loan(struct weft_rx *rx, struct weft_loan *loan)
 
 	if (rc < 0)
 		return rc;
-	buf = weft__loan_lendable(loan, to.link->path);
+	buf = weft__reply_lendable(to.link, loan);
 	rc = buf ? weft__reply_send(&to, false, NULL, buf, loan->len_bytes)
 		 : weft__reply_copy(&to, false, loan->data, loan->len_bytes);
 	if (rc == 0)

@@ -5,6 +5,7 @@
  */
 #include "channel/backlog.h"
 #include "channel/link_overload.h"
+#include "channel/loan.h"
 #include "channel/reply.h"
 #include "context/memory.h"
 #include "context/op.h"
@@ -95,10 +96,9 @@ static size_t node_used_bytes(const struct weft__context *context)
  */
 static bool has_borrowed_its_share(const struct weft__link *link)
 {
-	const struct weft_driver *driver = link->path->port->driver;
 	size_t max_bytes = link->context->node->opts.memory_max_bytes;
 
-	return driver->lent_bytes && driver->lent_bytes(link->path) > max_bytes / LOCAL_SHARE &&
+	return weft__shm_lent_capacity_bytes(link->path) > max_bytes / LOCAL_SHARE &&
 	       weft__arena_total_bytes(link->context->node->arena) > max_bytes - max_bytes / 4 &&
 	       node_used_bytes(link->context) > max_bytes / 2;
 }
@@ -223,6 +223,23 @@ static bool may_take_buffer(const struct weft__link *link)
 	return !link->users.reply_count ||
 	       (op_at(link->users.replies.prev)->as.reply.buf && !weft__replies_pile_up(link->context) &&
 		!weft__pool_is_half_used(link->context));
+}
+
+/* A copy frees no memory if the buffer is the application's own, or has other references. */
+static bool is_last_reference(const struct weft_loan *loan)
+{
+	return loan->holds == 1 && loan->buf && loan->buf->pool && loan->buf->refs == 1;
+}
+
+/* While memory is short, a loan keeps its buffer only if a copied reply would get one. */
+struct weft_buf *weft__reply_lendable(const struct weft__link *link, struct weft_loan *loan)
+{
+	if (is_last_reference(loan) &&
+	    (has_borrowed_its_share(link) ||
+	     (!may_take_buffer(link) &&
+	      node_used_bytes(link->context) > link->context->node->opts.memory_max_bytes / 2)))
+		return NULL;
+	return weft__loan_lendable(loan, link->path);
 }
 
 int weft__reply_send(const struct weft__reply_to *to, bool is_error, const void *data, struct weft_buf *buf,

@@ -10,6 +10,8 @@
 
 /* Tells the port's borrowers that its pool is exhausted, until it next lends or regains a buffer. Ignores other drivers' ports. */
 void weft__shm_report_empty_pool(struct weft_port *port);
+/* The capacity of the buffers that the peer has borrowed, which can far exceed their messages. 0 for other drivers' paths. */
+uint64_t weft__shm_lent_capacity_bytes(const struct weft_path *path);
 /* Reads the peer's stall counters, combined into one. False if the peer or the driver does not report stalls. */
 bool weft__shm_read_stalls(const struct weft_path *path, uint32_t *counter);
 

@@ -6,13 +6,14 @@
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <string.h>
 
 #define MIB ((size_t)1 << 20)
 #define LIMIT_BYTES (128 * MIB)
 #define REPLIES 28u /* of 1 MiB: less than the requester's quota */
 
 static struct pair pair;
-static struct weft_loan *kept[REPLIES];
+static struct weft_loan *kept[REPLIES], *others;
 static unsigned int handled, kept_count;
 
 static void on_request(struct weft_rx *rx, void *user)
@@ -42,7 +43,7 @@ static struct weft_loan *server_loan(size_t len_bytes)
 
 static void replies_wait_for_the_last_quarter_of_the_pool(void)
 {
-	struct weft_loan *others, *bystander;
+	struct weft_loan *bystander;
 
 	pair_open_memory(&pair, NULL, LIMIT_BYTES);
 	weft_channel_handle(pair.far_channel, on_request, NULL);
@@ -65,10 +66,135 @@ static void replies_wait_for_the_last_quarter_of_the_pool(void)
 	pair_close(&pair);
 }
 
+/* ---- replies that are loans ---- */
+
+static struct weft_loan *next_reply;
+static struct weft_call *calls[REPLIES];
+
+static void reply_with_loan(struct weft_rx *rx, void *user)
+{
+	(void)user;
+	CU_ASSERT_EQUAL(weft_reply_loan(rx, next_reply), 0);
+	handled++;
+}
+
+static void reply_with_copy(struct weft_rx *rx, void *user)
+{
+	(void)user;
+	CU_ASSERT_EQUAL(weft_reply(rx, weft_loan_data(next_reply), weft_loan_len(next_reply)), 0);
+	weft_loan_release(next_reply);
+	handled++;
+}
+
+static void defer(struct weft_rx *rx, void *user)
+{
+	(void)user;
+	CU_ASSERT_EQUAL(weft_rx_defer(rx, &calls[handled++]), 0);
+}
+
+static void open_with_little_memory(weft_rx_fn *handler)
+{
+	handled = 0;
+	pair_open_memory(&pair, NULL, LIMIT_BYTES);
+	weft_channel_handle(pair.far_channel, handler, NULL);
+	pair_connect(&pair);
+	others = server_loan(LIMIT_BYTES / 4 * 3 - 4 * MIB);
+}
+
+static void request_and_await_handler(void)
+{
+	unsigned int before = handled;
+
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, weft_request(pair.sender, "?", 1, WEFT_NEVER, keep, NULL, NULL) == 0));
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, handled > before));
+}
+
+static struct weft_loan *numbered_loan(unsigned int number, size_t len_bytes)
+{
+	struct weft_loan *loan = server_loan(MIB);
+
+	weft_loan_trim(loan, len_bytes);
+	memset(weft_loan_data(loan), (int)number, len_bytes);
+	return loan;
+}
+
+/* The server must have room for a bystander, and every reply must arrive once there is memory. */
+static void check_bystander_and_close(size_t len_bytes)
+{
+	weft_loan_release(server_loan(12 * MIB));
+	weft_loan_release(others);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count == handled));
+	while (kept_count) {
+		struct weft_loan *reply = kept[--kept_count];
+
+		CU_ASSERT_EQUAL_FATAL(weft_loan_len(reply), len_bytes);
+		CU_ASSERT_EQUAL(((unsigned char *)weft_loan_data(reply))[len_bytes - 1], kept_count);
+		weft_loan_release(reply);
+	}
+	pair_close(&pair);
+}
+
+static void check_that_replies_wait(weft_rx_fn *handler, size_t len_bytes)
+{
+	open_with_little_memory(handler);
+	for (unsigned int i = 0; i < 8; i++) {
+		next_reply = numbered_loan(i, len_bytes);
+		request_and_await_handler();
+		CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count > i || kept_count >= 3));
+	}
+	for (unsigned int i = 0; i < 2000; i++)
+		pair_turn(&pair);
+	CU_ASSERT(kept_count <= 5);
+	check_bystander_and_close(len_bytes);
+}
+
+static void loans_from_a_handler_wait_too(void)
+{
+	check_that_replies_wait(reply_with_loan, MIB);
+}
+
+static void deferred_loans_wait_without_their_buffers(void)
+{
+	open_with_little_memory(defer);
+	for (unsigned int i = 0; i < REPLIES; i++)
+		request_and_await_handler();
+	for (unsigned int i = 0; i < REPLIES; i++)
+		CU_ASSERT_EQUAL(weft_call_reply_loan(calls[i], numbered_loan(i, MIB)), 0);
+	check_bystander_and_close(MIB);
+}
+
+static void a_reply_counts_with_its_whole_buffer(void)
+{
+	const size_t len_bytes = 66 << 10; /* takes a buffer of 1 MiB */
+
+	check_that_replies_wait(reply_with_loan, len_bytes);
+	check_that_replies_wait(reply_with_copy, len_bytes);
+}
+
+static void a_loan_that_the_server_keeps_does_not_wait(void)
+{
+	open_with_little_memory(reply_with_loan);
+	next_reply = server_loan(MIB);
+	for (unsigned int i = 0; i < REPLIES; i++) {
+		weft_loan_share(next_reply);
+		request_and_await_handler();
+	}
+	CU_ASSERT_TRUE(PAIR_UNTIL(&pair, kept_count == REPLIES));
+	while (kept_count)
+		weft_loan_release(kept[--kept_count]);
+	weft_loan_release(next_reply);
+	weft_loan_release(others);
+	pair_close(&pair);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(replies_wait_for_the_last_quarter_of_the_pool),
+		SUITE_CASE(loans_from_a_handler_wait_too),
+		SUITE_CASE(deferred_loans_wait_without_their_buffers),
+		SUITE_CASE(a_reply_counts_with_its_whole_buffer),
+		SUITE_CASE(a_loan_that_the_server_keeps_does_not_wait),
 	};
 
 	return suite_main("unread_replies", cases, SUITE_COUNT(cases), argc, argv);
