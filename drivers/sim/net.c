@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <weft/crc32c.h>
 #include <weft/errors.h>
 #include <weft/hash.h>
 
@@ -175,12 +176,21 @@ static void forget(struct sim_queue *queue)
 		free(event);
 }
 
+/* In two halves, because all packets that end with their own CRC would have one CRC as a whole. */
+static uint64_t checksum_of(const struct sim_event *event)
+{
+	size_t half_bytes = event->len_bytes / 2;
+
+	return (uint64_t)weft_crc32c(0, event->bytes, half_bytes) << 32 |
+	       weft_crc32c(0, event->bytes + half_bytes, event->len_bytes - half_bytes);
+}
+
 static void note(struct weft_sim *sim, struct sim_port *port, const struct sim_event *event)
 {
 	uint64_t trace = sim->stats.trace + weft_clock_now(sim->opts.clock);
 
 	trace = weft_hash_u64(trace) ^ event->link->entry.hash;
-	trace = weft_hash_u64(trace) ^ weft_hash_bytes(event->bytes, event->len_bytes);
+	trace = weft_hash_u64(trace) ^ checksum_of(event);
 	sim->stats.trace = weft_hash_u64(trace);
 	sim->stats.delivered++;
 	sim->stats.delivered_bytes += event->len_bytes;
