@@ -2,7 +2,7 @@
 /*
  * One publisher sends a message of 64 B every 20 ms to a subscriber on each other host, on simulated links of 100 Gb/s with a round
  * trip of 20 us. Each host has a mesh and a bridge, and publishes or subscribes in the bridge, so the hops through shared memory are
- * left out. Prints, as JSON, the longest time that a message took to the last host.
+ * left out. Prints, as JSON, the longest time that a message took to the last host, and the hops to the most distant one.
  * Usage: sparse_probe HOSTS SEED
  */
 #include "topic/bridge.h"
@@ -23,6 +23,7 @@ static struct host {
 	struct weft_mesh *mesh;
 	struct weft_topic_bridge *bridge;
 	struct topic_subscription subscription;
+	unsigned int hops; /* of the shortest path from the publisher; 0: not known yet */
 } hosts[HOSTS_MAX];
 static struct weft_simulation *simulation;
 static struct weft_clock *virtual_clock;
@@ -98,6 +99,30 @@ static void publish(struct topic_stream *stream, uint64_t pause_ns)
 	run_for(pause_ns);
 }
 
+static void add_neighbour(const struct weft_overlay_member *member, void *user)
+{
+	const struct host *from = user;
+	struct host *to = &hosts[strtoul(member->name + 1, NULL, 10)];
+
+	if (member->is_neighbour && to != hosts && !to->hops)
+		to->hops = from->hops + 1;
+}
+
+/* The hops from the publisher to the most distant host. The overlay's links are random, so that depends on the seed. */
+static unsigned int eccentricity(unsigned int count)
+{
+	unsigned int longest = 0;
+
+	weft_mesh_members(hosts[0].mesh, add_neighbour, &hosts[0]);
+	for (unsigned int hops = 1; hops == longest + 1; hops++)
+		for (struct host *host = hosts + 1; host <= hosts + count; host++)
+			if (host->hops == hops) {
+				weft_mesh_members(host->mesh, add_neighbour, host);
+				longest = hops;
+			}
+	return longest;
+}
+
 static void measure(unsigned int count)
 {
 	struct topic_stream *stream;
@@ -135,7 +160,7 @@ int main(int argc, char **argv)
 	}
 	run_for(6000 * MS); /* until the broadcasts of their interest no longer delay others */
 	measure(count);
-	printf("{\"last_host_us\": %.1f}\n", (double)longest_ns / US);
+	printf("{\"last_host_us\": %.1f, \"hops\": %u}\n", (double)longest_ns / US, eccentricity(count));
 	for (struct host *host = hosts; host <= hosts + count; host++) {
 		if (host > hosts)
 			weft__topic_unsubscribe(&host->bridge->endpoint.core, &host->subscription);
