@@ -3,6 +3,7 @@
 import json
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -128,3 +129,17 @@ def test_a_drained_instance_that_returns_after_losing_its_session_is_restored(ho
     instance.popen.send_signal(signal.SIGCONT)
     instance.expect("regained")
     eventually(lambda: [one["state"] for one in ask(host, "registry", "ls")] == ["available"], "it is restored")
+
+
+def test_an_absent_drained_instance_is_forgotten_after_a_day(cluster):
+    def recorded():
+        text = ask(host, "config", "get", "-n", "weft", "adaptive/health-actions").get("value", "{}")
+        return json.loads(text).get("instances")
+
+    host, = cluster.up(1, voters=1)
+    configure(host, "interval_ms", 50)
+    day_ago = int(time.time()) - 86400
+    kept, expired = {"shop/web h0 1 kept": day_ago + 600}, {"shop/web h0 2 expired": day_ago - 600}
+    configure(host, "health-actions", json.dumps(json.dumps(
+        {"version": 1, "hosts": [], "links": [], "instances": kept | expired})))
+    eventually(lambda: recorded() == kept)

@@ -1,16 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """Crosses the timers of minutes and hours, with their real values. The longest takes two hours and five minutes."""
+import json
+import os
 import re
 import signal
+import subprocess
 import time
 
 import pytest
 
 from clock_helpers import SteppedClock
 from cluster import all_alive, ask, await_states, status, succeed
-from harness import eventually
+from harness import BUILD, SOURCE, compile_c, eventually
 from job_helpers import slurm_variables, start_step
 from repair_helpers import await_healthy, weft
+from replay_helpers import join
+from supervision_helpers import NOBODY, apply, instances, running, supervise
 from topic_helpers import numbers, publish, subscribe
 
 pytestmark = pytest.mark.virtual
@@ -133,6 +138,135 @@ def test_a_job_gives_up_on_a_rank_that_never_starts_or_stays_cut_off(network, pr
     assert all(each.popen.poll() for each in ranks) and lone.popen.poll() is None
     time.sleep(10)
     assert lone.popen.poll() and "rank 0 wrote nothing" in lone.stdout + lone.stderr
+
+
+def start_staging(host, srun):
+    """Starts `weft cache stage` as in a Slurm job. `srun` is a shell script that gets the step's command."""
+    stub = host.directory / f"{host.name}-bin" / "srun"
+    stub.parent.mkdir()
+    stub.write_text(f'#!/bin/sh\nwhile [ "${{1#--}}" != "$1" ]; do shift; done\n{srun}\n')
+    stub.chmod(0o755)
+    return host.start("weft", "cache", "stage", stub, env={
+        "PATH": f"{stub.parent}:{host.env['PATH']}", "SLURM_JOB_ID": "7", "SLURM_JOB_NUM_NODES": "2",
+        "SLURMD_NODENAME": host.name})
+
+
+def test_staging_waits_two_minutes_for_its_job_step_and_for_each_node(rack):
+    (member,), bare = rack.up(1, voters=1), rack.network.host()
+    starting = start_staging(bare, "exec sleep infinity")
+    fetching = start_staging(member, f'exec nsenter --target={bare.pid} --net --mount "$@"')
+    time.sleep(115)
+    assert starting.popen.poll() is None and fetching.popen.poll() is None
+    time.sleep(15)
+    assert starting.popen.poll() and "timed out waiting for srun" in starting.stderr
+    assert fetching.popen.poll() and "has not reached all nodes" in fetching.stderr
+
+
+def test_a_new_recording_waits_for_the_longest_lease_of_an_absent_host(rack):
+    """A command that ends the wait early has to report a possible loss to the readers."""
+    first, second = rack.up(2, "--election-timeout", "60s", voters=1)
+    rack.stop(second)
+    creator = first.start("weft", "topics", "recordings", "set", "orders", "t.>")
+    time.sleep(120)
+    assert creator.popen.poll() is None
+    time.sleep(10)
+    assert creator.popen.poll() == 0 and f"is not confirmed by {second.name}" in creator.stderr
+    rack.start(second)
+    join(first)
+    eventually(lambda: first.run("weft", "sub", "--until-caught-up", "t.>").stderr == "")
+
+
+def start_worker(host, script):
+    """Returns a function that counts the attempts which the worker has begun."""
+    log = host.directory / "attempts"
+    log.touch()
+    host.start("weft", "work", "serve", "q", "--slots", 2, "--", "sh", "-c",
+               f"echo >>attempts; {script}").expect("serving q")
+    return lambda: log.read_text().count("\n")
+
+
+def test_an_attempt_at_a_fast_task_times_out_after_a_minute(rack):
+    host, = rack.up(1, voters=1)
+    attempts = start_worker(host, '[ "$WEFT_TASK_ATTEMPT" = 2 ] || sleep infinity')
+    submitter = host.start("weft", "work", "submit", "q", "task", "--fast")
+    time.sleep(55)
+    assert attempts() == 1 and submitter.popen.poll() is None
+    time.sleep(10)
+    assert attempts() == 2 and submitter.popen.poll() == 0
+
+
+def test_the_retry_delay_of_a_task_stops_doubling_at_64_seconds(rack):
+    host, = rack.up(1, voters=1)
+    attempts = start_worker(host, "false")
+    host.run("weft", "work", "submit", "q", "task", "--attempts", 9)
+    time.sleep(185)  # the last three attempts are due after 63, 127 and 191 s
+    assert attempts() == 8
+    time.sleep(15)
+    assert attempts() == 9
+
+
+def test_a_rollout_holds_each_stage_for_a_minute(rack):
+    def count_changed():
+        return sum("batch 20" in program.stdout for program in programs)
+
+    canary = compile_c(SOURCE / "apps/examples/canary.c", rack.directory / "canary")
+    first, _ = rack.up(2, voters=1)
+    first.run("weft", "config", "set", "-n", "demo", "batch", 10)
+    programs = [host.start(canary) for host in rack.hosts]
+    for program in programs:
+        program.expect("batch 10")
+    rollout = first.start("weft", "config", "rollout", "-n", "demo", "batch", 20, "--minimize", "canary_cost",
+                          "--steps", 50)
+    for changed in 0, 1:  # the baseline, and the stage with one canary
+        time.sleep(55)
+        assert count_changed() == changed
+        eventually(lambda: count_changed() == changed + 1, timeout=30)
+    assert rollout.wait() == 0
+
+
+def test_an_idle_service_is_scaled_down_after_five_minutes(rack):
+    host, = rack.up(1, "--allowed-uids", NOBODY, voters=1)
+    supervise(host)
+    apply(host, {"name": "web", "command": ["/bin/sleep", "infinity"], "count": 2})
+    running(host, 2)
+    host.start(BUILD / "apps/examples/metered", stdin=subprocess.PIPE)
+    host.run("weft", "config", "set", "-n", "weft", "adaptive/scale", "act")
+    host.run("weft", "config", "set", "-n", "weft.services", "autoscale",
+             json.dumps({"s/web": {"metric": "metered_lines_total", "target": 1, "max": 4}}))
+    time.sleep(290)
+    assert len(instances(host)) == 2
+    time.sleep(50)  # the policy runs every 10 s, and needs two samples for a rate
+    assert len(instances(host)) == 1
+
+
+def test_a_restart_counts_towards_the_limit_of_its_service_for_a_minute(rack):
+    def state_after_crash():
+        os.kill(running(host, 1)["web.0"]["pid"], signal.SIGKILL)
+        time.sleep(5)
+        return instances(host)["web.0"]["state"]
+
+    host, = rack.up(1, "--allowed-uids", NOBODY, voters=1)
+    supervise(host)
+    apply(host, {"name": "web", "command": ["/bin/sleep", "infinity"]}, max_restarts=1)
+    assert state_after_crash() == "running"
+    time.sleep(60)
+    assert state_after_crash() == "running"
+    time.sleep(50)
+    assert state_after_crash() == "failed"
+
+
+def test_a_learner_replaces_a_voter_that_is_silent_for_a_minute(cluster):
+    def role_of_learner():
+        return next(each["role"] for each in status(first)["members"] if each["name"] == learner.name)
+
+    first, _, _ = voters = cluster.up(3)
+    learner = cluster.join()
+    leader = cluster.leader()
+    cluster.kill(next(host for host in voters if host not in (first, leader)))
+    time.sleep(55)
+    assert role_of_learner() == "learner"
+    time.sleep(15)
+    assert role_of_learner() == "voter"
 
 
 def is_new_client_merged(host):

@@ -10,3 +10,9 @@ if(TARGET weft_ud)
     set_target_properties(${name} PROPERTIES ENABLE_EXPORTS ON)
   endforeach()
 endif()
+
+# It has stubs for libibverbs, and so needs no device.
+if(TARGET weft_ud)
+  weft_unit_test(ud_address_handle_ut drivers SOURCES "${PROJECT_SOURCE_DIR}/drivers/ud/address_handle.c" LABELS threaded)
+  target_include_directories(ud_address_handle_ut PRIVATE "${PROJECT_SOURCE_DIR}/drivers" ${IBVERBS_INCLUDE_DIRS})
+endif()

@@ -15,6 +15,8 @@ endforeach()
 
 target_include_directories(staged_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 
+weft_unit_test(failback_delay_ut fabric LABELS sequential)
+
 weft_unit_test(connecting_ut fabric)
 target_include_directories(connecting_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 
