@@ -253,6 +253,8 @@ static void notify_unknown_subscriptions(struct topic_core *core, struct topic_p
 
 	if (!bridge->loss.suspended_ns || !(topic_is_away(bridge) || is_starting) || wants(bridge, stream->topic))
 		return;
+	if (!stream->publish.burst && stream->publish.burst_end_ns < bridge->loss.suspended_ns)
+		return; /* those subscriptions are younger than its last message */
 	notice.span_ns = core->now_ns - bridge->loss.suspended_ns;
 	merge(core, &bridge->loss.notice, notice);
 	bridge->loss.number++;

@@ -82,9 +82,10 @@ int weft__topic_publish(struct topic_core *core, struct topic_stream *stream, co
 
 void weft__topic_burst_end(const struct topic_core *core, struct topic_stream *stream)
 {
-	if (stream->publish.burst)
-		stream->publish.batch_until_ns = stream->publish.burst > TOPIC_BURST_MESSAGES ? core->now_ns + BURST_NS
-											      : 0;
+	if (!stream->publish.burst)
+		return;
+	stream->publish.batch_until_ns = stream->publish.burst > TOPIC_BURST_MESSAGES ? core->now_ns + BURST_NS : 0;
+	stream->publish.burst_end_ns = core->now_ns;
 	stream->publish.burst = 0;
 }
 

@@ -33,6 +33,7 @@ struct topic_stream_publish {
 	unsigned int burst;                                   /* messages published since the last poll */
 	enum { TOPIC_SEND_AT_ONCE, TOPIC_SEND_AT_POLL } mode; /* of this burst */
 	uint64_t batch_until_ns; /* a burst that begins before this is batched from its first message */
+	uint64_t burst_end_ns;   /* when the last burst ended */
 	uint64_t flush_end;      /* the publisher waits until the messages below are acknowledged */
 	uint64_t reported_owed;  /* by the last flush */
 	bool is_flushing;        /* the last flush has timed out, or is waiting */

@@ -11,7 +11,7 @@ import pytest
 from cluster import all_alive, await_states
 from harness import BUILD, compile_c, eventually
 from replay_helpers import record, store
-from topic_helpers import subscribe
+from topic_helpers import publish, subscribe
 
 WILLS_MAX = 64
 DOWNTIME = 1
@@ -308,6 +308,23 @@ def test_a_session_that_has_lost_its_weftd_reports_to_the_subscriptions_that_it_
     first.run("weft", "pub", "--wait", 1, "t.old", input="after\n")
     older.expect("after")
     assert exits or not reports(older)
+
+
+@pytest.mark.full
+def test_a_publisher_that_is_idle_in_an_outage_of_its_weftd_exits_without_a_notice(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    local, other = subscribe(first, "t.local"), subscribe(second, "t.other", "--json")
+    publisher = publish(first, "t.local")
+    publisher.send(1, 1)
+    local.expect("t.local 1")
+    cluster.stop(first)
+    publisher.expect("weftd has gone")
+    publisher.popen.stdin.close()
+    assert publisher.wait() == 0
+    cluster.start(first)
+    first.run("weft", "pub", "--wait", 1, "t.other", input="after\n")
+    other.expect("after")
+    assert not reports(other)
 
 
 @pytest.mark.full
