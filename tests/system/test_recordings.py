@@ -341,9 +341,10 @@ def test_a_host_that_has_missed_the_creation_of_a_recording_reports_no_success(c
     network.block()
     if outage == "down":
         cluster.start(second)
+    # A publisher that closes earlier leaves a marker if it has found the recorder, and that is a possible loss.
+    eventually(lambda: not first.run("weft", "topics", "recordings", "ls").stderr, "the host confirms the recording")
     store(second, "t.c", "back\n")
     waiting.finish(4, 4)
-    eventually(lambda: not first.run("weft", "topics", "recordings", "ls").stderr, "the host confirms the recording")
     assert waiting.wait() == 0 and drain(first).replace("back\n", "") == numbers(4)
 
 

@@ -289,12 +289,13 @@ def test_a_host_without_an_overlay_does_not_hold_up_creation(cluster):
     cluster.restart(second, "--overlay", "off", "--enrollment=")
     second.await_cluster()
     assert "runs no overlay" in second.run(*CREATE).stderr
-    join(first)
+    is_unconfirmed = "not confirmed by h2" in join(first).stderr
     store(first, "t.a", "1\n")
     done = first.run(*REPLAY)  # what that host publishes is never recorded
-    # The host stays unconfirmed until a probe finds that it has no overlay. Then it counts as removed, which is a loss.
+    # The host is unconfirmed until a probe finds that it has no overlay. After the creation, that counts as a loss.
+    # So does any answer in a new host's first seconds, because it cannot tell whether it has lost markers.
     warnings = done.stderr.splitlines()
-    assert done.stdout == "1\n" and warnings
+    assert done.stdout == "1\n" and (warnings or not is_unconfirmed)
     assert all(LOSS in line or "a host has not confirmed the recording of t.>" in line for line in warnings)
 
 
