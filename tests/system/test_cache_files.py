@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from cache_helpers import MIB, cache, counter, put, unprivileged_weft
+from clock_helpers import SteppedClock
 from harness import SOURCE, eventually
 
 GOLDEN_SPARSE = SOURCE / "tests/fuzz/corpus/cache_directory/sparse"
@@ -30,7 +31,8 @@ def put_with_pause(host, program, change, *arguments):
     """The put stops after its first large read, until change() has run."""
     pause = program("stop_after_read", "-shared", "-fPIC", "-U_FORTIFY_SOURCE")
     putter = host.start("weft", "cache", "put", *arguments, "--name", "model", env={
-        "LD_PRELOAD": str(pause), "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})
+        "LD_PRELOAD": f"{pause} {host.env.get('LD_PRELOAD', '')}",
+        "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"})
     eventually(lambda: ") T " in Path(f"/proc/{putter.pid}/stat").read_text())
     change()
     putter.popen.send_signal(signal.SIGCONT)
@@ -52,6 +54,17 @@ def test_a_change_fails_the_put_and_is_named(host, scratch, program, source, nam
 def test_a_change_through_a_mapping_fails_the_put(host, scratch, program):
     with open(scratch / "tree/weights", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
         mapping[0] = 1  # the page is dirty now, so the next store leaves the timestamps as they are
+        assert "tree/weights" in put_with_pause(host, program, lambda: mapping.write(b"2"), "tree")
+
+
+def test_a_change_through_a_mapping_fails_the_put_of_a_file_that_is_over_a_minute_old(host, scratch, program):
+    """Such a file is read only once, so its timestamps have to show the change."""
+    clock = SteppedClock(scratch)
+    clock.step(host, 65)
+    host.env.update(clock.env(host))
+    with open(scratch / "tree/weights", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+        mapping[0] = 1
+        os.fsync(file.fileno())  # as the kernel's writeback does within that minute
         assert "tree/weights" in put_with_pause(host, program, lambda: mapping.write(b"2"), "tree")
 
 

@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import time
+from pathlib import Path
 
 import pytest
 
@@ -102,6 +103,42 @@ def test_a_dead_service_and_a_finished_measurement_are_forgotten(rack):
     assert is_service_listed() and not is_measurement_kept()
     sleep_minutes(2)
     assert not is_service_listed()
+
+
+def test_weftd_kills_a_measurement_agent_that_outlives_its_lifetime(rack):
+    def agents():
+        files = Path(f"/proc/{second.member.pid}/task").glob("*/children")
+        return [int(pid) for file in files for pid in file.read_text().split()]
+
+    first, second = rack.up(2, voters=1)
+    client = first.start("weft", "perf", "lat", "--to", second.name, "--duration", "5s")
+    agent, = eventually(agents)
+    eventually(lambda: "perf\0agent" in Path(f"/proc/{agent}/cmdline").read_text())
+    os.kill(agent, signal.SIGSTOP)  # so that its own alarm cannot end it
+    client.kill()
+    time.sleep(120)  # the lifetime is two minutes and twice the duration
+    assert agents() == [agent]
+    time.sleep(25)
+    assert not agents()
+
+
+def test_a_serving_weftd_deletes_unrecorded_markers_once_a_minute(rack):
+    def markers():
+        return set(second.run("find", "/var/tmp", "-path", "*/weft-unrecorded-*/*").stdout.split())
+
+    _, second = rack.up(2, voters=1)
+    subscribe(second, "t.a")
+    rack.stop(second)
+    before = markers()
+    second.run("weft", "pub", "t.a", input="1\n")
+    marker, = markers() - before
+    rack.start(second)
+    eventually(lambda: marker not in markers())
+    second.run("touch", marker)  # as a publisher does if weftd is slow to answer
+    time.sleep(50)
+    assert marker in markers()
+    time.sleep(15)
+    assert marker not in markers()
 
 
 def test_a_recorder_trusts_the_wall_clock_ten_minutes_after_a_reboot(rack):

@@ -298,6 +298,31 @@ static void the_latest_removed_shares_are_remembered(void)
 	weft__crdt_store_fini(&store);
 }
 
+/* The partition drops the update, so that the share arrives in a page of a sync. */
+static void create_counter_after(unsigned int seconds, const char *name)
+{
+	const struct weft_state_item item = {name, "", .count = 1, .type = WEFT_STATE_COUNTER};
+
+	run((unsigned int)(1000 * CRDT_MS * seconds / STEP_NS));
+	partition();
+	CU_ASSERT_EQUAL_FATAL(weft__crdt_write(at(0), &item), 0);
+	run(10);
+	heal();
+}
+
+static void new_shares_of_a_returning_writer_are_suspect_for_a_minute(void)
+{
+	start_at_1000();
+	run(10);
+	forget_removed_shares(2);
+	create_counter_after(1, "first");
+	CU_ASSERT_EQUAL(replicas[2].doubtful_shares, 1);
+	create_counter_after(50, "second");
+	CU_ASSERT_EQUAL(replicas[2].doubtful_shares, 2);
+	create_counter_after(15, "third");
+	CU_ASSERT_EQUAL(replicas[2].doubtful_shares, 2);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -313,6 +338,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(others_leave_the_compensation_to_a_remover_that_is_there),
 		SUITE_CASE(removed_shares_fill_several_pages_of_a_hand_over_that_ends),
 		SUITE_CASE(a_share_that_outlasts_the_memory_of_its_removal_is_reported),
+		SUITE_CASE(new_shares_of_a_returning_writer_are_suspect_for_a_minute),
 		SUITE_CASE(a_share_of_an_older_version_is_not_compensated),
 		SUITE_CASE(a_stored_removed_share_is_loaded_and_saved),
 		SUITE_CASE(the_latest_removed_shares_are_remembered),

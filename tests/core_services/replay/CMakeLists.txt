@@ -7,6 +7,7 @@ weft_unit_test(cursor_ut core_services LABELS sequential)
 weft_unit_test(seal_ut core_services LABELS sequential)
 weft_unit_test(pipelining_ut core_services LABELS sequential)
 weft_unit_test(window_ut core_services LABELS sequential)
+weft_unit_test(replica_backoff_ut core_services LABELS sequential)
 
 # It compiles the state machine itself, with small limits.
 set(replication "${PROJECT_SOURCE_DIR}/core_services/services/replay/replication")

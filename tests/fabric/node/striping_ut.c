@@ -193,6 +193,31 @@ static void a_subflow_that_is_cut_off_delays_little_and_comes_back(void)
 	world_close();
 }
 
+static void the_pause_between_attempts_to_stripe_stops_doubling_at_64_seconds(void)
+{
+	struct stream stream = {.name = "s", .len_bytes = MIB / 4};
+	int before;
+
+	world_open((struct setup){.worker_count = 2, .has_second_nic = true});
+	start(&stream);
+	cut("b2", true);
+	for (unsigned int i = 0; i < 10; i++) { /* an attempt takes up to 10 s, and jitter adds up to 16 s */
+		transfer(&stream, 1);
+		run_for(91 * SECOND);
+	}
+	transfer(&stream, 1);
+	run_for(20 * SECOND);
+	cut("b2", false);
+	before = stripes_at_b(2);
+	for (unsigned int seconds = 20; seconds <= 100; seconds += 5) {
+		transfer(&stream, 1);
+		CU_ASSERT_TRUE(seconds >= 48 || stripes_at_b(2) == before);
+		run_for(5 * SECOND);
+	}
+	CU_ASSERT_TRUE(stripes_at_b(2) > before);
+	world_close();
+}
+
 static void a_much_slower_second_network_is_left(void)
 {
 	struct weft_sim_line slow = {.bits_per_second = GBIT};
@@ -324,6 +349,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(options_past_their_limits_are_refused),
 		SUITE_CASE(stripes_fill_one_link_or_two),
 		SUITE_CASE(a_subflow_that_is_cut_off_delays_little_and_comes_back),
+		SUITE_CASE(the_pause_between_attempts_to_stripe_stops_doubling_at_64_seconds),
 		SUITE_CASE(a_much_slower_second_network_is_left),
 		SUITE_CASE(a_link_fails_over_in_the_middle_of_striped_messages),
 		SUITE_CASE(a_loss_is_reported_if_there_is_one),

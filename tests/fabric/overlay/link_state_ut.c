@@ -400,6 +400,41 @@ static void an_overloaded_member_replaces_a_failed_direct_link_with_existing_one
 	cluster_close();
 }
 
+/* Only a change of links makes a router look for expired records. */
+static size_t count_records_after(uint64_t duration_ns)
+{
+	struct weft__overlay_sim_host *host = &cluster.sim->hosts[0];
+
+	cluster_run(duration_ns);
+	weft__link_state_changed(weft__overlay_sim_input_begin(host)->router);
+	weft__overlay_sim_input_end(host);
+	cluster_run(SECOND);
+	return host->overlay.router->links.by_id.count;
+}
+
+static void only_the_records_of_unknown_members_expire_after_a_minute(void)
+{
+	const unsigned int count = 20;
+	uint8_t record[17] = {[0] = 1, [11] = 1}; /* an id, a version, and no neighbours */
+	struct weft__overlay_frame frame = {.body = {record, sizeof record, false}};
+	struct weft__overlay_sim_host *host;
+
+	form(count, 0);
+	host = &cluster.sim->hosts[0];
+	cluster_run(10 * SECOND);
+	CU_ASSERT(weft__link_state_receive(weft__overlay_sim_input_begin(host)->router, &frame));
+	weft__overlay_sim_input_end(host);
+	CU_ASSERT_EQUAL(count_records_after(55 * SECOND), count + 1);
+	CU_ASSERT_EQUAL(count_records_after(61 * SECOND), count);
+	memset(seen.received, 0, sizeof seen.received);
+	for (unsigned int to = 1; to < count; to++)
+		send_to(0, to, 0);
+	cluster_run(SECOND);
+	for (unsigned int to = 1; to < count; to++)
+		CU_ASSERT_EQUAL(seen.received[to], 1);
+	cluster_close();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -418,6 +453,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(false_suspicions_of_two_members_slow_the_cluster_for_a_while),
 		SUITE_CASE(overload_lasts_while_the_owner_has_no_leader),
 		SUITE_CASE(an_overloaded_member_replaces_a_failed_direct_link_with_existing_ones),
+		SUITE_CASE(only_the_records_of_unknown_members_expire_after_a_minute),
 	};
 
 	return suite_main("link state", cases, SUITE_COUNT(cases), argc, argv);

@@ -3,6 +3,7 @@
  * What the simulator cannot show: processes that share a name, links that follow addresses, and a full queue. A link stays
  * with the process that it was opened to, and an address is the number of a process.
  */
+#include "overlay/membership/state.h"
 #include "overlay/overlay.h"
 #include "seed.h"
 #include "suite.h"
@@ -263,12 +264,39 @@ static void a_full_table_waits_for_a_full_queue_and_goes_in_batches(void)
 	stop_all();
 }
 
+/* Repeatedly shows d a newer record of one other process with its name. */
+static bool keeps_name_in_conflicts(unsigned int interval_ms)
+{
+	struct weft__membership *m;
+	bool is_kept = true;
+
+	start_four();
+	m = processes[3].overlay.membership;
+	for (unsigned int i = 0; i < 10 && is_kept; i++) {
+		struct weft__member_record rival = {.boot_id = UINT64_MAX, .state = WEFT_OVERLAY_ALIVE};
+
+		run_ms(interval_ms);
+		rival.incarnation = m->entries[m->self].incarnation + 1;
+		is_kept = weft__members_refute(m, &rival);
+	}
+	CU_ASSERT_EQUAL(m->is_superseded, !is_kept);
+	stop_all();
+	return is_kept;
+}
+
+static void name_conflicts_add_up_only_if_they_are_less_than_a_minute_apart(void)
+{
+	CU_ASSERT(!keeps_name_in_conflicts(59000));
+	CU_ASSERT(keeps_name_in_conflicts(61000));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_member_restarts_at_another_address),
 		SUITE_CASE(of_two_processes_with_one_name_one_keeps_it),
 		SUITE_CASE(a_member_keeps_its_name_against_one_newcomer_after_another),
+		SUITE_CASE(name_conflicts_add_up_only_if_they_are_less_than_a_minute_apart),
 		SUITE_CASE(the_default_topology_yields_to_a_configured_one),
 		SUITE_CASE(a_full_table_waits_for_a_full_queue_and_goes_in_batches),
 	};
