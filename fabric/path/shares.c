@@ -8,19 +8,35 @@
 
 #include <weft/hash.h>
 
+#define PROBES_MAX 4u
+
 const unsigned int weft__table_size[WEFT__TABLES] = {
 	[WEFT__TABLE_UNITS] = WEFT__PORT_UNITS,       [WEFT__TABLE_OUTGOING] = WEFT__PORT_OUTGOING,
 	[WEFT__TABLE_INCOMING] = WEFT__PORT_INCOMING, [WEFT__TABLE_WINDOWS] = WEFT__PORT_WINDOWS,
 	[WEFT__TABLE_HELD] = WEFT__PORT_HELD,
 };
 
-unsigned int weft__source_index(const struct weft__path_device *device, const struct weft_net_address *address)
+/* Linear probing, since a collision halves two hosts' shares. No claim is ever released, so a host's index never changes. */
+unsigned int weft__source_index(struct weft__path_device *device, const struct weft_net_address *address)
 {
 	struct weft_net_address host = *address;
+	uint64_t hash;
+	uint32_t tag;
 
 	if (device->driver->host)
 		device->driver->host(address, &host);
-	return (unsigned int)(weft_siphash(device->cookie_key, &host, sizeof host) % WEFT__SOURCES);
+	hash = weft_siphash(device->cookie_key, &host, sizeof host);
+	tag = (uint32_t)(hash >> 32) | 1;
+	for (unsigned int i = 0; i < PROBES_MAX; i++) {
+		unsigned int index = (unsigned int)((hash + i) % WEFT__SOURCES);
+		uint32_t found = 0;
+
+		if (atomic_compare_exchange_strong_explicit(&device->source_tags[index], &found, tag,
+							    memory_order_relaxed, memory_order_relaxed) ||
+		    found == tag)
+			return index;
+	}
+	return (unsigned int)(hash % WEFT__SOURCES);
 }
 
 struct weft__path_source *weft__source_of(struct weft__path_port *port, const struct weft_net_address *address)

@@ -31,7 +31,7 @@ struct weft__senders {
 	uint32_t round, in_round, in_last;
 };
 
-/* A peer host. All its paths have one share. Hosts are told apart by a keyed hash, so none can choose whom it shares with. */
+/* A peer host. All its paths have one share. Among thousands of hosts some share one, by a keyed hash, so none can choose with whom. */
 struct weft__path_source {
 	_Atomic uint32_t paths;    /* the runner adds, the worker subtracts */
 	_Atomic uint32_t subflows; /* among those; the worker counts them */
@@ -52,7 +52,7 @@ struct weft__port_shares {
 };
 
 /* The host of an address. Thread: any. */
-unsigned int weft__source_index(const struct weft__path_device *device, const struct weft_net_address *address);
+unsigned int weft__source_index(struct weft__path_device *device, const struct weft_net_address *address);
 struct weft__path_source *weft__source_of(struct weft__path_port *port, const struct weft_net_address *address);
 
 /*

@@ -3,9 +3,10 @@
 
 #include "context/context.h"
 #include "node/node_private.h"
-#include "path/path_private.h"
+#include "path/device.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <weft/assert.h>
@@ -241,6 +242,14 @@ static struct rack_result measure(const struct rack_case *c, struct weft_clock *
 	return result;
 }
 
+/* As if each node had met thousands of hosts, so that two with the same hash have one share. */
+static void fill_source_tables(void)
+{
+	for (unsigned int worker = 0; worker < rack.worker_count; worker++)
+		for (unsigned int i = 0; i < WEFT__SOURCES; i++)
+			weft__port_of(port_of(worker))->device->source_tags[i] = 2;
+}
+
 struct rack_result rack_run(const struct rack_case *c, uint64_t seed)
 {
 	struct rack_result result;
@@ -264,6 +273,8 @@ struct rack_result rack_run(const struct rack_case *c, uint64_t seed)
 		open_host(host);
 		set_switch_port(host);
 	}
+	if (getenv("RACK_SHARED_SOURCES"))
+		fill_source_tables();
 	result = measure(c, opts.clock);
 	rack.is_over = true;
 	if (c->workload->close)

@@ -127,7 +127,13 @@ def test_every_case_fills_the_link(case):
     check(case)
 
 
-def test_two_paths_with_one_share_of_the_slots_both_send():
+def test_two_hosts_with_the_same_hash_get_a_share_each():
+    seed = 9014  # with which two senders collide at the receiver
+    assert simulate("channel", "in", 16, 100, 100, 1500, 66000, 4096, 0, 0, seed)["slowest"] >= 0.8
+
+
+def test_two_paths_with_one_share_of_the_slots_both_send(monkeypatch):
+    monkeypatch.setenv("RACK_SHARED_SOURCES", "1")
     seed = 7002  # with which two pairs of hosts have the same hash
     assert simulate("channel", "out", 100, 100, 100, 1500, KIB, 4096, 0, 0, seed)["slowest"] >= 0.5
 
