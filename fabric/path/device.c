@@ -212,6 +212,7 @@ void weft__path_device_close(struct weft_device **out)
 	free((char *)(uintptr_t)device->opts.name);
 	weft__accepted_free(device->accepted);
 	weft__table_free(device->paths.buckets, PATH_BUCKETS, sizeof *device->paths.buckets);
+	weft__table_free(device->source_tags, WEFT__SOURCES, sizeof *device->source_tags);
 	free(device);
 }
 
@@ -250,7 +251,8 @@ int weft__path_device_open(const struct weft_device_opts *opts, struct weft_devi
 	weft_hash_table_init_fixed(&device->paths, weft__table_new(PATH_BUCKETS, sizeof *device->paths.buckets),
 				   PATH_BUCKETS);
 	device->accepted = weft__accepted_new(device->cookie_key);
-	if (rc == 0 && (!device->accepted || !device->paths.buckets))
+	device->source_tags = weft__table_new(WEFT__SOURCES, sizeof *device->source_tags);
+	if (rc == 0 && (!device->accepted || !device->paths.buckets || !device->source_tags))
 		rc = weft_set_error(WEFT_ENOMEM, "no memory for a network");
 	if (rc == 0)
 		rc = open_net(device);

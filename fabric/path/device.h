@@ -36,7 +36,7 @@ struct weft__path_device {
 	struct weft_net_port *listener; /* port 0 of the net: the runner's */
 	struct weft_poller poller;
 	uint64_t cookie_key[2];
-	_Atomic uint32_t source_tags[WEFT__SOURCES]; /* the host that has claimed each index, or 0; relaxed */
+	_Atomic uint32_t *source_tags; /* for each of WEFT__SOURCES, the host that has claimed it, or 0; relaxed */
 	uint64_t id_key[2]; /* path ids are keyed hashes of id_count, so that one reveals nothing about another */
 	uint64_t id_count;
 	struct weft_list connects; /* attempts in progress */
