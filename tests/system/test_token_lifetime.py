@@ -5,8 +5,9 @@ import pytest
 from cluster import Cluster, ask
 from repair_helpers import fake_clock
 
+pytestmark = pytest.mark.full
 
-@pytest.mark.full
+
 def test_a_token_is_valid_for_a_day_by_default(cluster: Cluster) -> None:
     voter, = cluster.create(1, voters=1, security="enrolled")
     cluster.start_all()
