@@ -21,7 +21,7 @@ endif()
 set_target_properties(PkgConfig::WEFT_DPDK PROPERTIES INTERFACE_COMPILE_OPTIONS "${options}")
 
 add_library(weft_dpdk MODULE arp.c attach.c configure.c device.c dma.c eal.c hotplug.c interface.c interrupt_thread.c isolate.c
-                             link.c memif_close.c neighbour_socket.c net.c pool.c prepared.c prerequisites.c region.c route.c
+                             link.c memif_link.c neighbour_socket.c net.c pool.c prepared.c prerequisites.c region.c route.c
                              runner_wakeup.c rx.c series.c socket.c tx.c vfio.c vlan.c xdp.c ../ip/address.c
                              ${WEFT_DPDK_PURE})
 target_include_directories(weft_dpdk PRIVATE "${PROJECT_SOURCE_DIR}/drivers")

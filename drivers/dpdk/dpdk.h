@@ -59,6 +59,13 @@ enum dpdk_presence {
 	DPDK_LOST,    /* removed, and weft cannot open it again */
 };
 
+/* See memif_link.c. */
+enum dpdk_peer_state {
+	DPDK_PEER_CONNECTED, /* always, on devices other than memif */
+	DPDK_PEER_AWAITED,   /* the queues are not used until the link is up */
+	DPDK_PEER_CLOSING,   /* they are not used although it is up */
+};
+
 struct dpdk_device {
 	uint16_t id;
 	bool probed;   /* by us, so we remove it */
@@ -87,10 +94,10 @@ struct dpdk_device {
 	struct rte_mempool *pool;
 	const char *copies_why;
 	_Atomic bool started;
-	_Atomic bool peer_closing;   /* memif's peer is closing: its memory is not read until the link is down */
+	_Atomic enum dpdk_peer_state peer;
 	bool flushed;                /* by a restart, since the link was last up */
 	unsigned int down_checks;    /* consecutive checks that found the link down */
-	unsigned int closing_checks; /* checks since peer_closing was set */
+	unsigned int closing_checks; /* checks in DPDK_PEER_CLOSING */
 	struct dpdk_queue_lock rx[DPDK_QUEUES_MAX], tx[DPDK_QUEUES_MAX];
 	struct dpdk_memory memory;
 	uint16_t port_mtu;              /* at least mtu: an isolated port keeps the kernel's */
@@ -333,10 +340,12 @@ void weft__dpdk_stop_hung(struct dpdk_net *net);
 void weft__dpdk_link_end(struct dpdk_net *net);
 bool weft__dpdk_link_is_up(const struct dpdk_device *device);
 
-/* ---- memif_close.c ---- */
+/* ---- memif_link.c ---- */
+/* Whether the awaited peer has completed its handshake. Thread: any. */
+bool weft__dpdk_memif_poll_peer(struct dpdk_device *device);
 /* Announces the close to a memif peer. */
 void weft__dpdk_memif_close(struct dpdk_net *net);
-/* Checks a link whose peer has announced its close. Thread: runner. */
+/* Awaits the next peer once the link is down. Thread: runner. */
 void weft__dpdk_memif_check(struct dpdk_device *device, bool up);
 
 /* ---- vlan.c ---- */
@@ -412,10 +421,12 @@ static inline void weft__dpdk_unlock(struct dpdk_queue_lock *lock)
 }
 
 /* The caller holds a queue's lock. */
-static inline bool weft__dpdk_queues_are_usable(const struct dpdk_device *device)
+static inline bool weft__dpdk_queues_are_usable(struct dpdk_device *device)
 {
+	/* acquire: pairs with the release in weft__dpdk_memif_poll_peer. */
 	return WEFT_LIKELY(atomic_load_explicit(&device->started, memory_order_relaxed)) &&
-	       WEFT_LIKELY(!atomic_load_explicit(&device->peer_closing, memory_order_relaxed));
+	       (WEFT_LIKELY(atomic_load_explicit(&device->peer, memory_order_acquire) == DPDK_PEER_CONNECTED) ||
+		weft__dpdk_memif_poll_peer(device));
 }
 
 static inline struct dpdk_port *weft__dpdk_port_of(struct weft_net_port *base)

@@ -34,6 +34,8 @@ static int start(struct dpdk_device *device)
 
 	if (device->has_timers)
 		weft__dpdk_join();
+	if (device->uses_interrupt_thread)
+		atomic_store_explicit(&device->peer, DPDK_PEER_AWAITED, memory_order_relaxed);
 	device->start_lcore = rte_lcore_id();
 	rc = rte_eth_dev_start(device->id);
 	if (rc < 0)

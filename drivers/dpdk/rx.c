@@ -100,7 +100,7 @@ static __attribute__((noinline, cold)) void take_other(struct dpdk_port *port, s
 		break;
 	case FRAME_FAREWELL:
 		if (port->net->device.uses_interrupt_thread)
-			atomic_store_explicit(&port->net->device.peer_closing, true, memory_order_relaxed);
+			atomic_store_explicit(&port->net->device.peer, DPDK_PEER_CLOSING, memory_order_relaxed);
 		break;
 	case FRAME_UDP:
 	case FRAME_BAD:

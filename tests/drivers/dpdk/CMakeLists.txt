@@ -12,7 +12,7 @@ endforeach()
 # The program is the library, for the module that it loads.
 # ThreadSanitizer sees nothing of the locks inside of DPDK.
 if(TARGET weft_dpdk AND NOT WEFT_SANITIZE STREQUAL "thread")
-  foreach(name dpdk_adopt_ut dpdk_attach_ut dpdk_ports_ut dpdk_rss_ut)
+  foreach(name dpdk_adopt_ut dpdk_attach_ut dpdk_memif_ut dpdk_ports_ut dpdk_rss_ut)
     weft_unit_test(${name} drivers LABELS dpdk)
     target_link_libraries(${name} PRIVATE weft_test_node weft_dpdk_pure PkgConfig::WEFT_DPDK rte_net_ring)
     set_target_properties(${name} PROPERTIES ENABLE_EXPORTS ON)

@@ -1,7 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Closing a memif link. memif unmaps its memory at both ends as soon as one closes, even while the other reads it. So the
- * closing side sends a close message first, and its peer stops polling until the link is down.
+ * Connecting and closing a memif link, neither of which the PMD synchronises with its bursts.
+ *
+ * A burst computes its ring's address before it checks for a connection, and crashes if the handshake completes in between. So
+ * polling starts only when the link is up.
+ *
+ * memif unmaps its memory at both ends as soon as one closes, even while the other reads it. So the closing side sends a close
+ * message first, and its peer stops polling.
  */
 #include "dpdk/dpdk.h"
 
@@ -12,15 +17,30 @@
 #define CLOSE_NS 5000000 /* until even a sleeping worker has seen it */
 #define CLOSING_CHECKS 10u
 
+bool weft__dpdk_memif_poll_peer(struct dpdk_device *device)
+{
+	enum dpdk_peer_state state = atomic_load_explicit(&device->peer, memory_order_relaxed);
+	struct rte_eth_link link;
+
+	if (state != DPDK_PEER_AWAITED || rte_eth_link_get_nowait(device->id, &link) < 0 ||
+	    link.link_status != RTE_ETH_LINK_UP)
+		return false;
+	/* acq_rel: pairs with the acquire in weft__dpdk_queues_are_usable, so that all bursts follow the read of the link. */
+	return atomic_compare_exchange_strong_explicit(&device->peer, &state, DPDK_PEER_CONNECTED, memory_order_acq_rel,
+						       memory_order_relaxed);
+}
+
 void weft__dpdk_memif_check(struct dpdk_device *device, bool up)
 {
-	if (!atomic_load_explicit(&device->peer_closing, memory_order_relaxed))
+	bool is_closing = atomic_load_explicit(&device->peer, memory_order_relaxed) == DPDK_PEER_CLOSING;
+
+	if (!device->uses_interrupt_thread)
 		return;
-	/* Until the link is down, or long enough for it to have a new peer. */
-	if (up && device->closing_checks++ < CLOSING_CHECKS)
+	/* A link that stays up long after a close has a new peer. */
+	if (up && (!is_closing || device->closing_checks++ < CLOSING_CHECKS))
 		return;
 	device->closing_checks = 0;
-	atomic_store_explicit(&device->peer_closing, false, memory_order_relaxed);
+	atomic_store_explicit(&device->peer, DPDK_PEER_AWAITED, memory_order_relaxed);
 }
 
 static int nothing(struct dpdk_device *device)
