@@ -5,6 +5,7 @@ import functools
 import math
 import subprocess
 import sys
+import time
 import warnings
 
 import pytest
@@ -76,6 +77,34 @@ def test_waiting_senders_keep_their_order(is_topic):
                 message.reply()
         await asyncio.gather(*tasks)
         assert received == [number for number in range(count) if number != count - 3]
+
+    with weft.Node("a") as a, weft.Node("b") as b:
+        asyncio.run(run(a, b))
+
+
+@pytest.mark.parametrize("is_topic", [False, True])
+def test_a_loop_of_sends_yields_and_keeps_its_order(is_topic):
+    async def run(a, b):
+        source, out = (b.subscribe("t"), a.publisher("t")) if is_topic else (b.channel("c"), a.channel("c"))
+        if is_topic:
+            out.wait_for_subscribers(timeout=PATIENCE)
+        send, begun = out.publish_async if is_topic else functools.partial(out.send_async, "b"), []
+
+        async def produce(data, count):
+            for _ in range(count):
+                time.sleep(0.002)
+                begun.append(data)
+                await send(data)
+
+        await produce(b"connect", 1)
+        await asyncio.gather(produce(b"loop", 5), produce(b"other", 1))
+        assert begun[-1] == b"loop"
+        canceled = asyncio.create_task(produce(b"canceled", 5))
+        await asyncio.sleep(0)
+        assert canceled.cancel()
+        begun.pop()
+        await produce(b"last", 1)
+        assert [bytes(source.receive(timeout=PATIENCE).data) for _ in begun] == begun
 
     with weft.Node("a") as a, weft.Node("b") as b:
         asyncio.run(run(a, b))

@@ -14,7 +14,7 @@ from ._base import (AGAIN, NEVER, NULL, Buffer, Resource, address_of, check, clo
 from ._control import Routes
 from ._loop import (SHORT_TIMEOUT_S, Events, Handle, Loop, Operation, first, pop, stalled, take,
                     warn_if_stalled)
-from ._order import Waiters, in_order
+from ._order import TimeSlice, Waiters, in_order
 
 # A sender that is held back occupies its window in the worker's 2048 loans. Without a free loan none can be held back.
 WINDOW_MESSAGES = 64
@@ -192,6 +192,7 @@ class Channel(Handle):
         self._senders: dict[str, int] = {}  # their addresses
         self._lacks_channel: dict[str, Any] = {}  # a bool for each sender, which its callback sets
         self._waiters: Waiters = {}
+        self._send_slice = TimeSlice()
         senders, lacks_channel = self._senders, self._lacks_channel
         self._name, self._window_bytes = name, opts.window_bytes
         self._kept: dict[Any, tuple[str, int]] = {}  # the sender and size of each message that has a view
@@ -294,6 +295,8 @@ class Channel(Handle):
 
     async def send_async(self, peer: str, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
         """The asyncio form of send()."""
+        if time.monotonic() > self._send_slice.end:
+            await self._send_slice.renew()
         if type(data) is Loan or self._waiters or not self._loop.fast.send(self._senders, peer, data):
             operation = self._in_order(peer, asyncio.get_running_loop(), self._send(peer, data))
             await self._loop.run_async(operation, timeout)
@@ -368,6 +371,8 @@ class Channel(Handle):
     async def request_async(self, peer: str, data: Buffer | Array, *, timeout: float | None = None,
                             key: int | None = None) -> bytes:
         """The asyncio form of request()."""
+        if time.monotonic() > self._send_slice.end:
+            await self._send_slice.renew()
         operation = self._request(peer, data, deadline(timeout), key, asyncio.get_running_loop())
         return _to_bytes(await self._loop.run_async(operation, timeout))
 
@@ -379,6 +384,8 @@ class Channel(Handle):
     async def request_array_async(self, peer: str, data: Buffer | Array, *, timeout: float | None = None,
                                   key: int | None = None) -> NDArray:
         """The asyncio form of request_array()."""
+        if time.monotonic() > self._send_slice.end:
+            await self._send_slice.renew()
         operation = self._request(peer, data, deadline(timeout), key, asyncio.get_running_loop())
         return as_array(await self._loop.run_async(operation, timeout))
 

@@ -1,12 +1,37 @@
 # SPDX-License-Identifier: Apache-2.0
 """Keeps senders that have to wait in the order in which they began."""
+import asyncio
+import time
 from collections import deque
 from collections.abc import Callable, Hashable
 
-from ._loop import Events, Loop, Operation, stalled
+from ._loop import TASK_SLICE_S, Events, Loop, Operation, stalled
 
 # The keys of threads and of each event loop differ: a blocking call may keep the loop of an earlier task from running.
 Waiters = dict[Hashable, deque[Events]]
+
+
+class TimeSlice:
+    """Makes a task whose sends never wait yield to its event loop."""
+
+    def __init__(self) -> None:
+        self.end = 0.0
+        self._task_ids: list[int] = []  # of the task that began the slice; emptied when the event loop runs
+        self._yielding = 0
+
+    async def renew(self) -> None:
+        """Comes before a send, so that a canceled call sends nothing. Later calls yield too, to keep the order."""
+        task_id = id(asyncio.current_task())
+        if self._yielding or task_id in self._task_ids:
+            self._yielding += 1
+            try:
+                await asyncio.sleep(0)
+            finally:
+                self._yielding -= 1
+        if not self._yielding:
+            self._task_ids = task_ids = [task_id]
+            asyncio.get_running_loop().call_soon(task_ids.clear)
+            self.end = time.monotonic() + TASK_SLICE_S
 
 
 def in_order(loop: Loop, waiters: Waiters, key: Hashable, send: Operation[None],

@@ -10,7 +10,7 @@ from ._array import MAGIC, Array, NDArray, as_array
 from ._base import AGAIN, Buffer, ClosedError, Error, address_of, check, decode, encode, error, ffi, lib
 from ._channel import Loan, prepare
 from ._loop import SHORT_TIMEOUT_S, Handle, Loop, Operation, awaitable, blocking, loops, pop, stalled
-from ._order import Waiters, in_order
+from ._order import TimeSlice, Waiters, in_order
 from ._views import COPY_MAX_BYTES
 
 
@@ -47,6 +47,7 @@ class Publisher(Handle):
         check(lib.weft_publisher_open(session, encode(topic), opts, publisher))
         self._address = address_of(publisher[0])
         self._waiters: Waiters = {}
+        self._send_slice = TimeSlice()
         loop.published.add(topic)
         loop.publishers.add(publisher)
 
@@ -103,6 +104,8 @@ class Publisher(Handle):
 
     async def publish_async(self, data: Buffer | Loan | Array, *, timeout: float | None = None) -> None:
         """The asyncio form of publish()."""
+        if time.monotonic() > self._send_slice.end:
+            await self._send_slice.renew()
         if type(data) is Loan or self._waiters or not self._loop.fast.publish(self._key, self._address, data):
             operation = in_order(self._loop, self._waiters, asyncio.get_running_loop(), self._publish(data))
             await self._loop.run_async(operation, timeout)
