@@ -222,6 +222,21 @@ def test_a_deleted_file_is_noticed_without_inotify(host: Host, scratch: Path) ->
 
 
 @pytest.mark.full
+def test_a_restored_file_is_noticed_without_inotify(host: Host, scratch: Path) -> None:
+    holder = host.start(*WITHOUT_INOTIFY, "weft", "cache", "serve", "--budget=4MiB", "--dir", scratch / "disk")
+    holder.expect("ready")
+    paths = {put(host, path, "--pin", "--wait"): path for path in (random_file(scratch, n * MIB) for n in (5, 6))}
+    for blob in paths:
+        (scratch / f"disk/{blob}.blob").unlink()
+        assert cache(host, "pin", "--wait", blob, check=False).returncode and "damaged" in state(host, blob)
+    for blob, path in paths.items():  # the second is still missing at the first check
+        host.run("cp", path, scratch / f"disk/{blob}.blob")
+        eventually(lambda: state(host, blob) == {"pinned", "on_disk"})
+        assert_gets(host, blob, path)
+    assert holder.stop() == 0
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("wrapper", [(), WITHOUT_INOTIFY], ids=["inotify", "no_inotify"])
 def test_copies_do_not_count_a_file_that_is_deleted_on_another_host(cluster: Cluster, scratch: Path,
                                                                     wrapper: tuple[str, ...]) -> None:

@@ -64,6 +64,7 @@ static void on_retry(struct weft_timer *timer, void *user)
 	disk->retried_at = disk->holder->clock;
 	disk->change_count += disk->committed_at < disk->attempted_at;
 	weft__disk_retry_writes(disk);
+	weft__disk_poll_damaged(disk);
 	weft__disk_schedule(disk);
 }
 

@@ -236,6 +236,8 @@ void weft__disk_watch_start(struct cache_disk *disk);
 void weft__disk_watch_stop(struct cache_disk *disk);
 /* Without inotify, looks for a saved blob's file. If that is lost, the blob is saved again or counts as damaged. */
 void weft__blob_check_unwatched(struct cache_blob *blob);
+/* Without inotify, looks for restored files of damaged blobs, and keeps the retry timer running for that. */
+void weft__disk_poll_damaged(struct cache_disk *disk);
 
 /* lost_pins.c */
 /* Logs a dropped plain pin, and raises the problem. During the load, that is left to one weft__lost_pins_publish. */

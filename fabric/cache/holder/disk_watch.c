@@ -13,6 +13,7 @@
 #include <weft/log.h>
 #include <weft/os.h>
 
+#define POLLED_FILES_MAX 1024u /* at a time, because each can block the worker */
 #define ARRIVALS (IN_CREATE | IN_MOVED_TO)
 #define EVENTS (IN_DELETE | IN_MOVED_FROM | IN_MODIFY | ARRIVALS | IN_EXCL_UNLINK)
 
@@ -51,6 +52,34 @@ void weft__blob_check_unwatched(struct cache_blob *blob)
 
 	if (disk && disk->watch.fd < 0 && !blob->load)
 		check_file(disk, blob);
+}
+
+/* A corrupt file has the right size too, so only a changed file is verified again. */
+static void poll_file(struct cache_disk *disk, struct cache_blob *blob)
+{
+	struct timespec *polled = &blob->file->polled_ctime;
+	char name[DISK_NAME_BYTES];
+	struct stat info;
+
+	if (blob->load || fstatat(disk->fd, disk_blob_name(&blob->id, name), &info, 0) < 0 ||
+	    (info.st_ctim.tv_sec == polled->tv_sec && info.st_ctim.tv_nsec == polled->tv_nsec))
+		return;
+	*polled = info.st_ctim;
+	check_file(disk, blob);
+}
+
+void weft__disk_poll_damaged(struct cache_disk *disk)
+{
+	struct weft_list *last = disk->damaged.prev, *link = NULL;
+
+	if (disk->watch.fd >= 0 || weft_list_empty(&disk->damaged))
+		return;
+	for (unsigned int i = 0; i < POLLED_FILES_MAX && link != last; i++) {
+		link = weft_list_pop_front(&disk->damaged);
+		weft_list_push_back(&disk->damaged, link);
+		poll_file(disk, WEFT_CONTAINER_OF(link, struct cache_blob, integrity_link));
+	}
+	weft__disk_retry_later(disk);
 }
 
 /* Nothing is durable until the next commit. That can wait, because someone may be removing the whole directory. */

@@ -76,6 +76,7 @@ struct cache_file {
 	int staging_fd;               /* what a client has written, while that is copied; else -1 */
 	_Atomic uint64_t moved_bytes; /* out of the staging file; for progress only */
 	struct timespec modified;     /* when it was verified */
+	struct timespec polled_ctime; /* see weft__disk_poll_damaged */
 	uint64_t used_ns, unsaved_bytes;
 	struct weft_list open_link, unsaved_link;
 };
