@@ -2,12 +2,14 @@
 """A new recording names the hosts that have not confirmed it (docs/guide/replay.md)."""
 import contextlib
 import json
+import os
 import signal
 import subprocess
 import time
 
 import pytest
 
+from access_helpers import NOBODY, USER
 from cluster import ask
 from harness import eventually
 from repair_helpers import weft
@@ -206,9 +208,57 @@ def test_a_restarted_recorder_completes_the_creation_that_its_death_has_interrup
     eventually(lambda: LOSS in first.run(*REPLAY).stderr)
 
 
+def grant_recordings(scratch, access):
+    (scratch / "rules").write_text(f'rules: [{{users: [{USER}], write: ["topic:t.>"]}}, '
+                                   f'{{users: [{USER}], {access}: [config:weft.recordings]}}]')
+
+
+def test_a_recorder_becomes_ready_with_the_documented_grants_and_a_full_quota(cluster, scratch):
+    grant_recordings(scratch, "write")
+    first, second = cluster.up(2, "--rules", scratch / "rules", "--allowed-uids", USER, voters=1)
+    cluster.stop(second)
+    first.run("weft", "config", "limits", "--quota", 1)
+    first.start(*NOBODY, *RECORD[1:]).expect(" as recorder ")
+    assert second.name in pending_key(first)
+
+
+def test_a_recorder_says_why_the_store_refuses_its_creation(cluster, scratch):
+    grant_recordings(scratch, "write")
+    first, second = cluster.up(2, "--rules", scratch / "rules", "--allowed-uids", USER, "--election-timeout", "2s",
+                               voters=1)
+    cluster.stop(second)
+    recorder = first.start(*NOBODY, *RECORD[1:])
+    eventually(lambda: has_primary(first))
+    grant_recordings(scratch, "read")
+    os.kill(first.member.pid, signal.SIGHUP)
+    refusal = "is not ready until the store has the confirmations of the recording orders: "
+    recorder.expect(refusal)
+    assert "weft.recordings" in recorder.stderr.split(refusal)[1] and " as recorder " not in recorder.stdout
+    grant_recordings(scratch, "write")
+    os.kill(first.member.pid, signal.SIGHUP)
+    recorder.expect(" as recorder ")
+    assert second.name in pending_key(first) and recorder.stderr.count(refusal) == 1
+
+
 def test_a_founder_saves_its_list_before_it_admits_its_first_peer(cluster):
     founder, = cluster.up(1, "--grace", "1s")
     cluster.add().run("weft", "join", cluster.token, "--dir", "h2", "--timeout", "50s")
+    cluster.kill(founder)
+    assert founder.run("weft", "pub", "t.a", input="1\n", check=False).returncode != 0
+
+
+def test_a_first_join_succeeds_while_the_founder_cannot_save_its_list(cluster, scratch, program):
+    stall = scratch / "stall"
+    env = {"LD_PRELOAD": str(program("stall_list_save", "-shared", "-fPIC")), "STALL_FILE": str(stall),
+           "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    founder, = cluster.up(1, "--grace", "1s", env=env)
+    stall.touch()
+    second = cluster.add()
+    cluster.start(second, weftd=("true",))  # only `weft join` runs
+    founder.member.expect("the save stalls")
+    stall.unlink()
+    cluster.start(second, weftd=("weftd",))
+    cluster.await_ready()
     cluster.kill(founder)
     assert founder.run("weft", "pub", "t.a", input="1\n", check=False).returncode != 0
 

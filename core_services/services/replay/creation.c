@@ -49,6 +49,25 @@ static void warn(const struct recording_creation *creation)
 			 creation->name, *creation->error ? creation->error : "no answer came in time");
 }
 
+static bool is_new(const struct recording_creation *creation)
+{
+	return creation->entry && recording_pending_is_new(&creation->entry->value);
+}
+
+/* The commit is retried, so each cause is logged once. A conflict means that another creator has stored the key. */
+static void on_saved(int status, const struct weft_config_result *result, void *user)
+{
+	struct recording_creation *creation = user;
+
+	(void)result;
+	if (status == 0 || status == -WEFT_ECONFLICT || status == creation->logged_status || !is_new(creation))
+		return;
+	creation->logged_status = status;
+	weft_log(WEFT_LOG_WARN, "fallback",
+		 "the recorder is not ready until the store has the confirmations of the recording %s: %s",
+		 creation->name, weft_last_error());
+}
+
 /* With a deadline, it waits for the commit. The comparison spares a key that has changed meanwhile. */
 static int save(struct recording_creation *creation, uint64_t deadline_ns)
 {
@@ -58,6 +77,7 @@ static int save(struct recording_creation *creation, uint64_t deadline_ns)
 				       {WEFT_CONFIG_SET, creation->loss_path,
 					.value = weft_value_integer((int64_t)creation->entry->revision)}};
 	const struct weft_config_txn txn = {RECORDINGS_NAMESPACE, &compare, 1, ops, creation->has_loss ? 2 : 1, 0};
+	int rc;
 
 	if (!creation->hosts || count_hosts(creation->hosts))
 		ops[0] = (struct weft_config_op){WEFT_CONFIG_SET, creation->path,
@@ -66,8 +86,12 @@ static int save(struct recording_creation *creation, uint64_t deadline_ns)
 	creation->is_save_due = false;
 	creation->save_ns = replay_now() + QUERY_NS;
 	/* After a failure, the next query finds the key outdated again. */
-	return deadline_ns ? weft_config_commit(creation->control, &txn, deadline_ns, NULL)
-			   : weft_config_commit_async(creation->control, &txn, creation->save_ns, NULL, NULL);
+	if (deadline_ns)
+		return weft_config_commit(creation->control, &txn, deadline_ns, NULL);
+	rc = weft_config_commit_async(creation->control, &txn, creation->save_ns, on_saved, creation);
+	if (rc < 0)
+		on_saved(rc, NULL, creation);
+	return rc;
 }
 
 static bool has_host(const struct weft_value *hosts, const char *host)
@@ -81,11 +105,6 @@ static bool has_host(const struct weft_value *hosts, const char *host)
 static bool is_unconfirmed(const struct weft_value *stored, const char *host)
 {
 	return stored->type != WEFT_VALUE_LIST || has_host(stored, host);
-}
-
-static bool is_new(const struct recording_creation *creation)
-{
-	return creation->entry && recording_pending_is_new(&creation->entry->value);
 }
 
 /* Nothing is promised until a creator has replaced the key's first value, or could have. */

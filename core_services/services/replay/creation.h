@@ -24,6 +24,7 @@ struct recording_creation {
 	uint64_t began_ns, wait_ns;    /* when the wait began, and when it ends */
 	uint64_t query_ns, backoff_ns; /* when the next query begins, and the pause before it */
 	uint64_t save_ns;              /* the deadline of the last change of the key */
+	int logged_status;             /* of the last such change that failed, or 0 */
 	char path[VIEW_PATH_BYTES], loss_path[VIEW_PATH_BYTES], request[2048];
 	char error[200]; /* of the last query that failed, or "" */
 };
