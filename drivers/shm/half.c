@@ -36,6 +36,7 @@ int shm_half_make(struct shm_path *path, struct shm_wire *wire, int fds[SHM_FDS_
 	}
 	for (unsigned int i = 0; i < WEFT_CLASS_COUNT; i++)
 		path->rx[i].own_head = (struct shm_head *)(void *)at + i;
+	atomic_store_explicit(&path->rx[WEFT_CLASS_EXPRESS].own_head->loans_read, 1, memory_order_relaxed);
 	wire->rings = (struct shm_place){path->carving.segment_id, 0, path->carving.offset_bytes + skip};
 	wire->armed = (struct shm_place){port->armed_carving.segment_id, 0, port->armed_carving.offset_bytes};
 	wire->life = (struct shm_place){port->armed_carving.segment_id, 0, 0};

@@ -60,7 +60,8 @@ struct shm_head {
 	_Atomic uint32_t position;
 	_Atomic uint32_t quota_stalls; /* in the express ring's line: odd while the writer may lend the peer no more */
 	_Atomic uint32_t reports_stalls; /* there too: 1 while the two stall counters show all its waits for buffers */
-	unsigned char pad[52];
+	_Atomic uint32_t loans_read;     /* there too: 1 plus twice the loans that the writer has received */
+	unsigned char pad[48];
 };
 
 #define SHM_ARMED_FENCED 0x80000000u /* in each epoch while the worker runs no membarrier */

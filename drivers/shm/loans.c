@@ -47,6 +47,18 @@ uint64_t weft__shm_lent_capacity_bytes(const struct weft_path *path)
 	return WEFT_CONTAINER_OF(path, const struct shm_path, base)->lent_capacity_bytes;
 }
 
+uint32_t weft__shm_unread_loans(const struct weft_path *base)
+{
+	const struct shm_path *path;
+	uint32_t word;
+
+	if (base->port->release != shm_port_release)
+		return 0;
+	path = WEFT_CONTAINER_OF(base, const struct shm_path, base);
+	word = atomic_load_explicit(&path->tx[WEFT_CLASS_EXPRESS].peer_head->loans_read, memory_order_relaxed);
+	return word & 1 ? (2 * path->loans_sent + 1 - word) / 2 : 0;
+}
+
 static int make_table(struct shm_path *path)
 {
 	path->lent = calloc(SHM_LOANS, sizeof *path->lent); /* once a path, at its first loan */
@@ -100,6 +112,7 @@ int shm_loan_book(struct shm_path *path, const struct weft_tx_frame *frame, stru
 		count_completions(path, 1);
 	set_stalled(&port->armed->pool_stalls, false);
 	lent->len_bytes = frame->loan_len_bytes;
+	path->loans_sent++;
 	path->lent_count++;
 	path->lent_bytes += lent->len_bytes;
 	path->lent_capacity_bytes += lent->buf->capacity_bytes;
@@ -211,6 +224,8 @@ bool shm_loan_check(struct shm_path *path, const struct shm_loan *loan, struct w
 	path->books->held[index] = loan->loan_id + 1;
 	path->books->held_segment[index] = (uint16_t)loan->segment_id;
 	path->borrowed++;
+	path->loans_received++;
+	atomic_store_explicit(&stall_line(path)->loans_read, 2 * path->loans_received + 1, memory_order_relaxed);
 	frame->loan_data = map->base + loan->offset_bytes;
 	frame->loan_len_bytes = loan->len_bytes;
 	frame->loan_id = loan->loan_id;

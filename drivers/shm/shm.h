@@ -166,6 +166,7 @@ struct shm_path {
 	uint16_t lent_free;
 	uint16_t completion_count; /* of lent buffers with has_completion */
 	uint32_t lent_count;
+	uint32_t loans_sent, loans_received;      /* since the path opened; they wrap */
 	uint64_t lent_bytes, lent_capacity_bytes; /* of the messages, and of their buffers */
 	struct shm_debtor *debtor;          /* its process; NULL: before the first loan, and where nothing is counted */
 	uint32_t borrowed;                  /* loans of the peer that we hold, or whose release is not sent */

@@ -277,7 +277,7 @@ int weft_call_reply_loan(struct weft_call *call, struct weft_loan *loan)
 	int rc;
 
 	WEFT__ASSERT_OWNER(call->context);
-	buf = to.link ? weft__reply_lendable(to.link, loan) : NULL;
+	buf = to.link ? weft__loan_lendable(loan, to.link->path) : NULL;
 	if (buf) {
 		finish_span(call, 0);
 		give_back(call);

@@ -92,7 +92,8 @@ bool weft__reply_tx(const struct weft__reply_to *to, bool is_error, const void *
 {
 	if (weft__reply_is_small(to->link, len_bytes))
 		return tx_small(to, is_error, buf ? buf->data : data, len_bytes);
-	return buf && !has_had_its_share(to->link, buf, len_bytes) && tx_lent(to, is_error, buf, len_bytes);
+	return buf && !has_had_its_share(to->link, buf, len_bytes) && !weft__reply_awaits_reader(to->link, buf) &&
+	       tx_lent(to, is_error, buf, len_bytes);
 }
 
 int weft__reply_copy(const struct weft__reply_to *to, bool is_error, const void *data, size_t len_bytes)
@@ -214,7 +215,7 @@ int weft_reply_loan(struct weft_rx *rx, struct weft_loan *loan)
 
 	if (rc < 0)
 		return rc;
-	buf = weft__reply_lendable(to.link, loan);
+	buf = weft__loan_lendable(loan, to.link->path);
 	rc = buf ? weft__reply_send(&to, false, NULL, buf, loan->len_bytes)
 		 : weft__reply_copy(&to, false, loan->data, loan->len_bytes);
 	if (rc == 0)

@@ -64,8 +64,8 @@ bool weft__replies_pile_up(const struct weft__context *context);
 bool weft__replies_are_full(const struct weft__context *context);
 /* Whether buffers take half of memory_max_bytes. */
 bool weft__pool_is_half_used(const struct weft__context *context);
-/* As weft__loan_lendable, but also NULL if the requester must not occupy the loan's buffer. */
-struct weft_buf *weft__reply_lendable(const struct weft__link *link, struct weft_loan *loan);
+/* Whether memory is short, and a local requester must read its earlier replies before it gets this buffer. */
+bool weft__reply_awaits_reader(const struct weft__link *link, const struct weft_buf *buf);
 /* Sends a reply now or later. Takes the reference to buf; without one, it copies data. -WEFT_ENOMEM. */
 int weft__reply_send(const struct weft__reply_to *to, bool is_error, const void *data, struct weft_buf *buf,
 		     size_t len_bytes);

@@ -5,7 +5,6 @@
  */
 #include "channel/backlog.h"
 #include "channel/link_overload.h"
-#include "channel/loan.h"
 #include "channel/reply.h"
 #include "context/memory.h"
 #include "context/op.h"
@@ -103,6 +102,20 @@ static bool has_borrowed_its_share(const struct weft__link *link)
 	       node_used_bytes(link->context) > max_bytes / 2;
 }
 
+/* The reply keeps its buffer while it waits, because a copy might never get one back. */
+bool weft__reply_awaits_reader(const struct weft__link *link, const struct weft_buf *buf)
+{
+	return buf->pool && has_borrowed_its_share(link) &&
+	       weft__shm_unread_loans(link->path) * (uint64_t)buf->capacity_bytes >
+		       link->context->node->opts.memory_max_bytes / LOCAL_SHARE;
+}
+
+/* Such a reply counts with its whole buffer, so that its sender's requests are put off before the pool is empty. */
+static size_t unused_bytes(const struct weft_op *op)
+{
+	return op->as.reply.awaits_reader ? op->as.reply.buf->capacity_bytes - op->as.reply.len_bytes : 0;
+}
+
 /* -WEFT_EAGAIN while the pool grows, or its buffers are in use. */
 static int copy_to_pool(const struct weft__link *link, const void *data, size_t len_bytes, struct weft_buf **out)
 {
@@ -187,6 +200,8 @@ static bool enqueue(const struct weft__reply_to *to, bool is_error, const void *
 	op->as.reply.lane = to->lane;
 	op->as.reply.class_ = to->class_;
 	op->as.reply.is_error = is_error;
+	op->as.reply.awaits_reader = buf && weft__reply_awaits_reader(link, buf);
+	replies->queued_bytes += unused_bytes(op);
 	weft_list_push_back(&link->users.replies, &op->link);
 	replies->link_count += !link->users.reply_count++;
 	count_queued(link, to->lane, len_bytes, 0);
@@ -204,6 +219,7 @@ static void dequeue(struct weft__link *link, struct weft_op *op)
 	weft_list_remove(&op->link);
 	replies->link_count -= !--link->users.reply_count;
 	count_queued(link, op->as.reply.lane, 0, op->as.reply.len_bytes);
+	replies->queued_bytes -= unused_bytes(op);
 	replies->heap_bytes -= op->as.reply.heap_bytes;
 	link->lanes.numbers[op->as.reply.lane].replies--;
 	if (op->as.reply.buf)
@@ -223,23 +239,6 @@ static bool may_take_buffer(const struct weft__link *link)
 	return !link->users.reply_count ||
 	       (op_at(link->users.replies.prev)->as.reply.buf && !weft__replies_pile_up(link->context) &&
 		!weft__pool_is_half_used(link->context));
-}
-
-/* A copy frees no memory if the buffer is the application's own, or has other references. */
-static bool is_last_reference(const struct weft_loan *loan)
-{
-	return loan->holds == 1 && loan->buf && loan->buf->pool && loan->buf->refs == 1;
-}
-
-/* While memory is short, a loan keeps its buffer only if a copied reply would get one. */
-struct weft_buf *weft__reply_lendable(const struct weft__link *link, struct weft_loan *loan)
-{
-	if (is_last_reference(loan) &&
-	    (has_borrowed_its_share(link) ||
-	     (!may_take_buffer(link) &&
-	      node_used_bytes(link->context) > link->context->node->opts.memory_max_bytes / 2)))
-		return NULL;
-	return weft__loan_lendable(loan, link->path);
 }
 
 int weft__reply_send(const struct weft__reply_to *to, bool is_error, const void *data, struct weft_buf *buf,

@@ -100,6 +100,7 @@ struct weft_op {
 			uint16_t lane;
 			uint8_t class_;
 			bool is_error;
+			bool awaits_reader; /* as weft__reply_awaits_reader, when it was queued */
 		} reply;
 		struct {
 			struct weft__external_buf buf;

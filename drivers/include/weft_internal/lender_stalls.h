@@ -12,6 +12,8 @@
 void weft__shm_report_empty_pool(struct weft_port *port);
 /* The capacity of the buffers that the peer has borrowed, which can far exceed their messages. 0 for other drivers' paths. */
 uint64_t weft__shm_lent_capacity_bytes(const struct weft_path *path);
+/* How many loans the peer has yet to take from its rings. 0 if the peer or the driver does not report that. */
+uint32_t weft__shm_unread_loans(const struct weft_path *path);
 /* Reads the peer's stall counters, combined into one. False if the peer or the driver does not report stalls. */
 bool weft__shm_read_stalls(const struct weft_path *path, uint32_t *counter);
 

@@ -18,6 +18,7 @@
 static _Alignas(64) struct shm_port port;
 static _Alignas(64) struct shm_path path;
 static struct shm_shares shares;
+static struct shm_head head;
 static char memory[4096];
 static struct weft_mapping mapping = {.base = memory, .len_bytes = sizeof memory};
 
@@ -29,6 +30,7 @@ static void begin(void)
 	weft_list_init(&port.dirty);
 	weft_list_init(&path.in_dirty);
 	path.port = &port;
+	path.rx[WEFT_CLASS_EXPRESS].own_head = &head;
 	path.state = SHM_PATH_UP;
 	atomic_init(&shares.by_id[0], &mapping);
 	atomic_init(&path.shares, &shares);

@@ -62,3 +62,4 @@ target_include_directories(reclaim_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric" "${
 
 weft_unit_test(unread_replies_ut fabric)
 target_link_libraries(unread_replies_ut PRIVATE weft_test_pair)
+target_include_directories(unread_replies_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

@@ -2,6 +2,7 @@
 /*
  * A local requester that holds large replies cannot take the server's last buffers.
  */
+#include "channel/channels.h"
 #include "fabric/pair.h"
 #include "suite.h"
 
@@ -118,10 +119,9 @@ static struct weft_loan *numbered_loan(unsigned int number, size_t len_bytes)
 	return loan;
 }
 
-/* The server must have room for a bystander, and every reply must arrive once there is memory. */
-static void check_bystander_and_close(size_t len_bytes)
+/* Every reply must arrive once there is memory. */
+static void check_replies_and_close(size_t len_bytes)
 {
-	weft_loan_release(server_loan(12 * MIB));
 	weft_loan_release(others);
 	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count == handled));
 	while (kept_count) {
@@ -134,9 +134,11 @@ static void check_bystander_and_close(size_t len_bytes)
 	pair_close(&pair);
 }
 
-static void check_that_replies_wait(weft_rx_fn *handler, size_t len_bytes)
+static void a_reply_counts_with_its_whole_buffer(void)
 {
-	open_with_little_memory(handler);
+	const size_t len_bytes = 66 << 10; /* takes a buffer of 1 MiB */
+
+	open_with_little_memory(reply_with_copy);
 	for (unsigned int i = 0; i < 8; i++) {
 		next_reply = numbered_loan(i, len_bytes);
 		request_and_await_handler();
@@ -145,30 +147,72 @@ static void check_that_replies_wait(weft_rx_fn *handler, size_t len_bytes)
 	for (unsigned int i = 0; i < 2000; i++)
 		pair_turn(&pair);
 	CU_ASSERT(kept_count <= 5);
-	check_bystander_and_close(len_bytes);
+	weft_loan_release(server_loan(12 * MIB)); /* a bystander's */
+	check_replies_and_close(len_bytes);
 }
 
-static void loans_from_a_handler_wait_too(void)
+static void a_requester_that_keeps_its_loans_gets_them_all(void)
 {
-	check_that_replies_wait(reply_with_loan, MIB);
+	open_with_little_memory(reply_with_loan);
+	for (unsigned int i = 0; i < 8; i++) {
+		next_reply = numbered_loan(i, MIB);
+		request_and_await_handler();
+		CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count > i));
+	}
+	check_replies_and_close(MIB);
 }
 
-static void deferred_loans_wait_without_their_buffers(void)
+static void deferred_loans_arrive_while_memory_is_short(void)
 {
 	open_with_little_memory(defer);
-	for (unsigned int i = 0; i < REPLIES; i++)
+	for (unsigned int i = 0; i < 12; i++)
 		request_and_await_handler();
-	for (unsigned int i = 0; i < REPLIES; i++)
+	for (unsigned int i = 0; i < handled; i++)
 		CU_ASSERT_EQUAL(weft_call_reply_loan(calls[i], numbered_loan(i, MIB)), 0);
-	check_bystander_and_close(MIB);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count == handled));
+	check_replies_and_close(MIB);
 }
 
-static void a_reply_counts_with_its_whole_buffer(void)
-{
-	const size_t len_bytes = 66 << 10; /* takes a buffer of 1 MiB */
+static struct weft_loan *prepared[REPLIES];
 
-	check_that_replies_wait(reply_with_loan, len_bytes);
-	check_that_replies_wait(reply_with_copy, len_bytes);
+static void reply_with_shared_loan(struct weft_rx *rx, void *user)
+{
+	next_reply = prepared[handled];
+	weft_loan_share(next_reply);
+	reply_with_loan(rx, user);
+	weft_loan_release(next_reply);
+}
+
+static size_t queued_bytes(void)
+{
+	return weft__channels(weft__context_of(pair.far_worker))->replies.queued_bytes;
+}
+
+static void check_stopped_requester(size_t len_bytes)
+{
+	const unsigned int count = 16;
+
+	open_with_little_memory(reply_with_shared_loan);
+	for (unsigned int i = 0; i < count; i++)
+		prepared[i] = numbered_loan(i, len_bytes);
+	for (unsigned int i = 0; i < count; i++) {
+		CU_ASSERT_EQUAL_FATAL(weft_request(pair.sender, "?", 1, WEFT_NEVER, keep, NULL, NULL), 0);
+		if (i < 3) /* its share */
+			CU_ASSERT_TRUE_FATAL(
+				PATIENCE_UNTIL(weft_worker_poll(pair.far_worker), handled > i && !queued_bytes()));
+	}
+	for (unsigned int i = 0; i < 2000; i++)
+		weft_worker_poll(pair.far_worker);
+	CU_ASSERT(queued_bytes() && handled < count);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count == count));
+	CU_ASSERT_EQUAL(queued_bytes(), 0);
+	check_replies_and_close(len_bytes);
+}
+
+static void the_requests_of_a_stopped_requester_wait_for_its_loans(void)
+{
+	check_stopped_requester(MIB);
+	check_stopped_requester(66 << 10);
 }
 
 static void a_loan_that_the_server_keeps_does_not_wait(void)
@@ -191,8 +235,9 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(replies_wait_for_the_last_quarter_of_the_pool),
-		SUITE_CASE(loans_from_a_handler_wait_too),
-		SUITE_CASE(deferred_loans_wait_without_their_buffers),
+		SUITE_CASE(the_requests_of_a_stopped_requester_wait_for_its_loans),
+		SUITE_CASE(a_requester_that_keeps_its_loans_gets_them_all),
+		SUITE_CASE(deferred_loans_arrive_while_memory_is_short),
 		SUITE_CASE(a_reply_counts_with_its_whole_buffer),
 		SUITE_CASE(a_loan_that_the_server_keeps_does_not_wait),
 	};
