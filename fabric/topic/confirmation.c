@@ -86,6 +86,19 @@ static bool try_marker(struct topic_core *core, struct topic_peer *bridge, struc
 	return true;
 }
 
+static uint64_t deadline_of(const struct topic_core *core, const struct topic_peer *bridge)
+{
+	return topic_after(core->list.asked_ns,
+			   topic_max(TOPIC_FIRST_ANSWER_NS, bridge ? bridge->liveness.grace_ns : core->grace_ns));
+}
+
+/* Only an expired grace time starts again, so that a weftd in a crash loop cannot block one flush for ever. */
+void weft__topic_confirmation_on_peer(struct topic_core *core, const struct topic_peer *peer)
+{
+	if (topic_is_bridge(peer) && core->now_ns >= deadline_of(core, peer))
+		core->list.asked_ns = 0;
+}
+
 /* The grace time counts for the whole session, so that each further flush in a long outage fails at once. */
 void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream *stream)
 {
@@ -113,8 +126,7 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 	}
 	if (may_leave_marker(core, stream) && try_marker(core, bridge, stream))
 		return;
-	deadline_ns = topic_after(core->list.asked_ns, topic_max(TOPIC_FIRST_ANSWER_NS,
-								 bridge ? bridge->liveness.grace_ns : core->grace_ns));
+	deadline_ns = deadline_of(core, bridge);
 	if (core->now_ns >= deadline_ns)
 		part->state = TOPIC_UNCONFIRMED;
 	else

@@ -75,6 +75,11 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
  */
 void weft__topic_announce_now(struct topic_endpoint *endpoint);
 void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint);
+/*
+ * Before a publisher opens, flushes or closes: updates the time and the saved recordings, and looks for a bridge that has returned.
+ * After the grace time these calls do not wait, so the worker may never get to poll its sockets.
+ */
+void weft__topic_discovery_refresh(struct topic_endpoint *endpoint);
 
 /* ---- will.c ---- */
 

@@ -3,6 +3,7 @@
  * A new session waits to hear what the sessions that were there first subscribe to, and for a bridge that is starting.
  */
 #include "topic/connection.h"
+#include "topic/recordings_file.h"
 
 #include <poll.h>
 
@@ -226,4 +227,38 @@ void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint)
 			if (fds[i].revents == POLLIN)
 				read_socket(polled[i]);
 	}
+}
+
+static bool dispatch_if_readable(struct weft_fd_watch *watch)
+{
+	struct pollfd fd = {.fd = watch->fd, .events = POLLIN};
+
+	if (!watch->events || poll(&fd, 1, 0) <= 0)
+		return false;
+	watch->ready(watch, (uint32_t)fd.revents, watch->user);
+	return true;
+}
+
+/* One event at a time, because each may close any connection. */
+static bool dispatch_bridge_event(struct topic_endpoint *endpoint)
+{
+	struct topic_listener *listener = &endpoint->listeners[TOPIC_ZONE_LOCAL];
+
+	WEFT_LIST_FOR_EACH(at, &endpoint->connections)
+		if ((!CONNECTION(at)->first || topic_is_bridge(&CONNECTION(at)->peer)) &&
+		    dispatch_if_readable(&CONNECTION(at)->watch))
+			return true;
+	return listener->domain.fd >= 0 && dispatch_if_readable(&listener->watch);
+}
+
+void weft__topic_discovery_refresh(struct topic_endpoint *endpoint)
+{
+	const struct topic_core *core = &endpoint->core;
+	bool is_in_outage = core->has_lost_bridge || core->list.asked_ns;
+
+	weft_worker_renew_now(endpoint->worker);
+	if (is_in_outage && !weft_worker_in_callback(endpoint->worker))
+		for (unsigned int i = 0; i < FRAMES_MAX && dispatch_bridge_event(endpoint); i++)
+			continue;
+	weft__topic_recordings_load(endpoint);
 }

@@ -33,6 +33,7 @@ bool weft__topic_peer_add(struct topic_core *core, struct topic_peer *peer)
 	core->host_count += peer->zone == TOPIC_ZONE_HOSTS;
 	core->is_interest_due = true;
 	weft__topic_loss_on_peer(core, peer);
+	weft__topic_confirmation_on_peer(core, peer);
 	return true;
 }
 
@@ -184,6 +185,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 
 	WEFT_ASSERT(topic_is_away(peer));
 	peer->liveness.expired_ns = 0;
+	weft__topic_confirmation_on_peer(core, peer);
 	if (was_timed_out)
 		set_deadline(core, peer, peer->liveness.grace_ns);
 	weft__topic_peer_set_state(peer, TOPIC_CONNECTED, has_restarted ? recovery : peer->state.recovery);

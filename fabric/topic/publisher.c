@@ -3,7 +3,6 @@
  * Publishers.
  */
 #include "topic/connection.h"
-#include "topic/recordings_file.h"
 #include "topic/session.h"
 
 #include <weft/opts.h>
@@ -28,8 +27,7 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 
 	if (!publisher)
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
-	weft_worker_renew_now(topics->endpoint.worker);
-	weft__topic_recordings_load(&topics->endpoint);
+	weft__topic_discovery_refresh(&topics->endpoint);
 	weft__topic_discovery_catch_up(&topics->endpoint);
 	rc = weft__topic_publisher_open(topic_endpoint_core(&topics->endpoint), topic, &publisher->stream);
 	if (rc < 0) {
@@ -121,8 +119,7 @@ static int check_delivery(const struct topic_stream *stream, bool is_owed)
 
 static void end(struct weft_publisher *publisher)
 {
-	weft_worker_renew_now(publisher->topics->endpoint.worker);
-	weft__topic_recordings_load(&publisher->topics->endpoint);
+	weft__topic_discovery_refresh(&publisher->topics->endpoint);
 	if (publisher->stream->end)
 		return;
 	weft__topic_check_begin(topic_endpoint_core(&publisher->topics->endpoint), publisher->stream);
@@ -466,8 +463,7 @@ static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 	struct topic_core *core = &publisher->topics->endpoint.core;
 	int rc;
 
-	weft_worker_renew_now(core->worker);
-	weft__topic_recordings_load(&publisher->topics->endpoint);
+	weft__topic_discovery_refresh(&publisher->topics->endpoint);
 	begin_flush(core, publisher->stream);
 	WEFT_LIST_FOR_EACH(at, &publisher->children)
 		begin_flush(core, CHILD(at)->stream);

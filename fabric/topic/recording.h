@@ -58,6 +58,8 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 /* A session's bridge has sent a status, or is away. */
 void weft__topic_confirmation_update(struct topic_core *core, bool is_current);
 void weft__topic_confirmation_on_status(struct topic_core *core, struct topic_peer *bridge);
+/* The peer is new or has returned. */
+void weft__topic_confirmation_on_peer(struct topic_core *core, const struct topic_peer *peer);
 
 /* announce.c: tells a bridge's sessions that the list has changed. */
 void weft__topic_announce_recordings(struct topic_core *core);
