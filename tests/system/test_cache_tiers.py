@@ -101,7 +101,7 @@ def test_a_put_that_fits_in_memory_needs_no_disk(host: Host, scratch: Path, is_r
     holder = serve(host, "--budget=16MiB", "--dir-budget=12MiB")
     put(host, random_file(scratch, 100), "--pin", "--wait")
     if is_read_only:
-        host.run("mount", "-o", "remount,ro", scratch / "disk")
+        host.run("mount", "--options-mode=ignore", "-o", "remount,ro", scratch / "disk")
     put(host, random_file(scratch, 10 * MIB))
     from_file = put(host, random_file(scratch, 10 * MIB + 1))
     assert state(host, from_file) == {"in_memory"}

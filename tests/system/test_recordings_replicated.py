@@ -287,7 +287,7 @@ def test_a_primary_with_a_full_disk_hands_over(cluster, scratch):
     full, spare = join(host, directory=disk / "log"), join(host)
     store(host, "t.a", numbers(20000))
     assert listing(host)["primary"] == spare.id
-    host.run("mount", "-o", "remount,size=16m", disk)
+    host.run("mount", "--options-mode=ignore", "-o", "remount,size=16m", disk)
     assert bool(drain(host, "--recorder", full.id) == numbers(20000))
 
 
