@@ -10,6 +10,8 @@
 #include <weft/request.h>
 
 #define WEFT__LINK_FIRSTS 256 /* of the calls, and of the operations for replies: for peers that have none */
+/* How long a local requester with more than its share has to release or copy its replies, when memory is short. */
+#define WEFT__RELEASE_WAIT_NS UINT64_C(250000000)
 
 /* A request that will be answered later. */
 struct weft_call {

@@ -116,13 +116,36 @@ static size_t unused_bytes(const struct weft_op *op)
 	return op->as.reply.awaits_reader ? op->as.reply.buf->capacity_bytes - op->as.reply.len_bytes : 0;
 }
 
+/*
+ * A requester may need further replies before it can release any. Once it has kept them past a deadline, release_by_ns is
+ * WEFT_NEVER, and its replies wait only until it has read the earlier ones.
+ */
+static bool awaits_release(struct weft__link *link)
+{
+	uint64_t *by_ns = &link->users.release_by_ns, now_ns;
+
+	if (!has_borrowed_its_share(link)) {
+		if (*by_ns != WEFT_NEVER)
+			*by_ns = 0;
+		return false;
+	}
+	if (weft__shm_unread_loans(link->path))
+		return true;
+	now_ns = weft_worker_renew_now(link->context->worker);
+	if (!*by_ns)
+		*by_ns = now_ns + WEFT__RELEASE_WAIT_NS;
+	else if (now_ns >= *by_ns)
+		*by_ns = WEFT_NEVER;
+	return *by_ns != WEFT_NEVER;
+}
+
 /* -WEFT_EAGAIN while the pool grows, or its buffers are in use. */
-static int copy_to_pool(const struct weft__link *link, const void *data, size_t len_bytes, struct weft_buf **out)
+static int copy_to_pool(struct weft__link *link, const void *data, size_t len_bytes, struct weft_buf **out)
 {
 	struct weft__context *context = link->context;
 	int rc;
 
-	if (has_borrowed_its_share(link)) {
+	if (awaits_release(link)) {
 		weft__shm_report_empty_pool(link->path->port); /* a requester that keeps replies can then copy them */
 		return -WEFT_EAGAIN;
 	}
@@ -296,7 +319,7 @@ void weft__reply_retract(const struct weft__reply_to *to)
 }
 
 /* Moves a large reply from the heap into a buffer, or turns it into an error if there will be none. */
-static void find_buffer(const struct weft__link *link, struct weft_op *op)
+static void find_buffer(struct weft__link *link, struct weft_op *op)
 {
 	uint64_t now_ns = weft_worker_now(op->context->worker);
 	struct weft_error_scope scope;

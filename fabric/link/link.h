@@ -90,9 +90,10 @@ struct weft__link_users {
 	struct weft_list staged[WEFT_PRIORITY_COUNT]; /* lanes with staged operations, in round-robin order */
 	struct weft__caller *caller;                  /* accounts for deferred requests; NULL unless the link is up */
 	uint64_t kept_bytes;
-	uint16_t kept_loans;   /* received loans that the application keeps, at most WEFT__LOANS */
-	uint16_t latest_count; /* lanes with a WEFT_LATEST message that waits */
-	uint16_t call_count;   /* deferred requests */
+	uint64_t release_by_ns; /* see awaits_release in reply_queue.c */
+	uint16_t kept_loans;    /* received loans that the application keeps, at most WEFT__LOANS */
+	uint16_t latest_count;  /* lanes with a WEFT_LATEST message that waits */
+	uint16_t call_count;    /* deferred requests */
 	uint16_t reply_count;
 };
 

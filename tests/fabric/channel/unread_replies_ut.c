@@ -3,6 +3,7 @@
  * A local requester that holds large replies cannot take the server's last buffers.
  */
 #include "channel/channels.h"
+#include "channel/reply.h"
 #include "fabric/pair.h"
 #include "suite.h"
 
@@ -37,19 +38,28 @@ static struct weft_loan *server_loan(size_t len_bytes)
 {
 	struct weft_loan *loan = NULL;
 
-	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, weft_loan_get(pair.far_worker, len_bytes, &loan) != -WEFT_EAGAIN));
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(weft_worker_poll(pair.far_worker),
+					    weft_loan_get(pair.far_worker, len_bytes, &loan) != -WEFT_EAGAIN));
 	CU_ASSERT_PTR_NOT_NULL_FATAL(loan);
 	return loan;
+}
+
+/* On a busy machine, the time in which the requester may release its replies can pass before the check. */
+static void check_that_replies_wait(uint64_t began_ns)
+{
+	CU_ASSERT(kept_count <= 5 || weft_clock_now(weft_clock_real()) - began_ns >= WEFT__RELEASE_WAIT_NS);
 }
 
 static void replies_wait_for_the_last_quarter_of_the_pool(void)
 {
 	struct weft_loan *bystander;
+	uint64_t began_ns;
 
 	pair_open_memory(&pair, NULL, LIMIT_BYTES);
 	weft_channel_handle(pair.far_channel, on_request, NULL);
 	pair_connect(&pair);
 	others = server_loan(LIMIT_BYTES / 4 * 3 - 4 * MIB);
+	began_ns = weft_clock_now(weft_clock_real());
 	for (unsigned int i = 0; i < REPLIES; i++)
 		CU_ASSERT_TRUE_FATAL(
 			PAIR_UNTIL(&pair, weft_request(pair.sender, "?", 1, WEFT_NEVER, keep, NULL, NULL) == 0));
@@ -57,7 +67,7 @@ static void replies_wait_for_the_last_quarter_of_the_pool(void)
 	bystander = server_loan(12 * MIB);
 	for (unsigned int i = 0; i < 2000; i++)
 		pair_turn(&pair);
-	CU_ASSERT(kept_count <= 5);
+	check_that_replies_wait(began_ns);
 	weft_loan_release(bystander);
 	weft_loan_release(others);
 	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count == REPLIES));
@@ -137,8 +147,10 @@ static void check_replies_and_close(size_t len_bytes)
 static void a_reply_counts_with_its_whole_buffer(void)
 {
 	const size_t len_bytes = 66 << 10; /* takes a buffer of 1 MiB */
+	uint64_t began_ns;
 
 	open_with_little_memory(reply_with_copy);
+	began_ns = weft_clock_now(weft_clock_real());
 	for (unsigned int i = 0; i < 8; i++) {
 		next_reply = numbered_loan(i, len_bytes);
 		request_and_await_handler();
@@ -146,20 +158,45 @@ static void a_reply_counts_with_its_whole_buffer(void)
 	}
 	for (unsigned int i = 0; i < 2000; i++)
 		pair_turn(&pair);
-	CU_ASSERT(kept_count <= 5);
+	check_that_replies_wait(began_ns);
 	weft_loan_release(server_loan(12 * MIB)); /* a bystander's */
 	check_replies_and_close(len_bytes);
 }
 
-static void a_requester_that_keeps_its_loans_gets_them_all(void)
+static void check_keeping_requester(weft_rx_fn *handler)
 {
-	open_with_little_memory(reply_with_loan);
+	open_with_little_memory(handler);
 	for (unsigned int i = 0; i < 8; i++) {
 		next_reply = numbered_loan(i, MIB);
 		request_and_await_handler();
 		CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count > i));
 	}
 	check_replies_and_close(MIB);
+}
+
+static void a_requester_that_keeps_its_replies_gets_them_all(void)
+{
+	check_keeping_requester(reply_with_loan);
+	check_keeping_requester(reply_with_copy);
+}
+
+static void a_stopped_requester_leaves_room_for_a_bystander(void)
+{
+	uint64_t end_ns;
+
+	open_with_little_memory(on_request);
+	for (unsigned int i = 0; i < REPLIES; i++)
+		CU_ASSERT_EQUAL_FATAL(weft_request(pair.sender, "?", 1, WEFT_NEVER, keep, NULL, NULL), 0);
+	CU_ASSERT_TRUE_FATAL(PATIENCE_UNTIL(weft_worker_poll(pair.far_worker), handled > 3));
+	end_ns = weft_clock_now(weft_clock_real()) + 2 * WEFT__RELEASE_WAIT_NS;
+	while (weft_clock_now(weft_clock_real()) < end_ns)
+		weft_worker_poll(pair.far_worker);
+	weft_loan_release(server_loan(12 * MIB));
+	weft_loan_release(others);
+	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count == REPLIES));
+	while (kept_count)
+		weft_loan_release(kept[--kept_count]);
+	pair_close(&pair);
 }
 
 static void deferred_loans_arrive_while_memory_is_short(void)
@@ -236,7 +273,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(replies_wait_for_the_last_quarter_of_the_pool),
 		SUITE_CASE(the_requests_of_a_stopped_requester_wait_for_its_loans),
-		SUITE_CASE(a_requester_that_keeps_its_loans_gets_them_all),
+		SUITE_CASE(a_requester_that_keeps_its_replies_gets_them_all),
+		SUITE_CASE(a_stopped_requester_leaves_room_for_a_bystander),
 		SUITE_CASE(deferred_loans_arrive_while_memory_is_short),
 		SUITE_CASE(a_reply_counts_with_its_whole_buffer),
 		SUITE_CASE(a_loan_that_the_server_keeps_does_not_wait),
