@@ -25,6 +25,11 @@ bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now
 	return burst->follows_long || burst->count > IMMEDIATE_SENDS;
 }
 
+bool wmpi_burst_begins(const struct wmpi_burst *burst, uint64_t polls)
+{
+	return polls != burst->polls && burst->count != LONG_BURST;
+}
+
 bool wmpi_burst_skips_clock(struct wmpi_burst *burst, uint64_t polls)
 {
 	return burst->count == LONG_BURST && polls == burst->polls && burst->untimed++ < UNTIMED_SENDS;

@@ -20,7 +20,9 @@ struct wmpi_burst {
 
 /* Counts a send, and returns whether it should wait for the next ones. polls is weft__progress_polls. */
 bool wmpi_burst_continues(struct wmpi_burst *burst, uint64_t polls, uint64_t now_ns);
-/* Call it only while sends are held. True: this one continues a long burst and waits too, without the call above. */
+/* Whether the next send begins a burst and goes out at once, whatever the time. The call above can then follow it. */
+bool wmpi_burst_begins(const struct wmpi_burst *burst, uint64_t polls);
+/* Call it only while sends are held. True: this one continues a long burst and waits too, without wmpi_burst_continues. */
 bool wmpi_burst_skips_clock(struct wmpi_burst *burst, uint64_t polls);
 
 #endif

@@ -17,17 +17,24 @@ struct wompi_copy {
 static WOMPI_RARE int send_in_burst(struct wompi_peer *peer, const void *bytes, size_t len_bytes)
 {
 	struct weft_sender *sender = peer->queues[WOMPI_ORDERED].sender;
-	uint64_t now_ns;
+	uint64_t polls = weft__progress_polls(&wompi.progress), now_ns;
 	bool waits;
 	int rc;
 
 	if (weft_worker_in_callback(wompi.worker)) /* an answer waits only for the end of the poll */
 		return weft_send_more(sender, bytes, len_bytes);
+	if (wmpi_burst_begins(&peer->burst, polls)) { /* the send reads the clock itself */
+		rc = weft_send(sender, bytes, len_bytes);
+		if (weft_sender_has_unsent(sender))
+			weft__progress_watch(&wompi.progress);
+		wmpi_burst_continues(&peer->burst, polls, weft_worker_now(wompi.worker));
+		return rc;
+	}
 	if (atomic_load_explicit(&wompi.progress.holds_sends, memory_order_relaxed) &&
-	    wmpi_burst_skips_clock(&peer->burst, weft__progress_polls(&wompi.progress)))
+	    wmpi_burst_skips_clock(&peer->burst, polls))
 		return weft_send_more(sender, bytes, len_bytes);
 	now_ns = weft_worker_renew_now(wompi.worker);
-	waits = wmpi_burst_continues(&peer->burst, weft__progress_polls(&wompi.progress), now_ns);
+	waits = wmpi_burst_continues(&peer->burst, polls, now_ns);
 	rc = waits ? weft_send_more(sender, bytes, len_bytes) : weft_send(sender, bytes, len_bytes);
 	if (waits && !weft__progress_flush_soon(&wompi.progress, now_ns, true))
 		return rc;

@@ -148,6 +148,8 @@ bool weft__path_has_unsent(struct weft_path *base)
 {
 	const struct weft__path *path = weft__path_of(base);
 
+	if (path->fast.is_clear)
+		return false;
 	if (path->outgoing.queued_count || weft__scheduler_has_work(path))
 		return true;
 	WEFT_LIST_FOR_EACH(at, &path->outgoing.streams)

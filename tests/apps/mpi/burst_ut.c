@@ -47,6 +47,20 @@ static void a_long_burst_reads_the_clock_for_every_eighth_send(void)
 	CU_ASSERT_FALSE(wmpi_burst_skips_clock(&burst, 1));
 }
 
+static void the_first_send_after_a_poll_needs_no_clock_unless_it_waits(void)
+{
+	for (unsigned int length = 1; length < 20; length++) {
+		struct wmpi_burst burst = {0};
+		bool begins;
+
+		for (unsigned int i = 0; i < length; i++)
+			wmpi_burst_continues(&burst, 0, 1000);
+		CU_ASSERT_FALSE(wmpi_burst_begins(&burst, 0));
+		begins = wmpi_burst_begins(&burst, 1);
+		CU_ASSERT_EQUAL(begins, !wmpi_burst_continues(&burst, 1, 1000));
+	}
+}
+
 static void a_poll_ends_a_burst(void)
 {
 	CU_ASSERT_EQUAL(count_held(1000, 1), 0);
@@ -64,6 +78,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {SUITE_CASE(all_but_the_first_two_of_a_burst_wait),
 						  SUITE_CASE(only_the_burst_after_a_long_one_waits_from_its_first_send),
 						  SUITE_CASE(a_long_burst_reads_the_clock_for_every_eighth_send),
+						  SUITE_CASE(
+							  the_first_send_after_a_poll_needs_no_clock_unless_it_waits),
 						  SUITE_CASE(a_poll_ends_a_burst),
 						  SUITE_CASE(sends_with_pauses_between_them_do_not_wait)};
 
