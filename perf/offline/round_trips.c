@@ -250,6 +250,8 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	is_stepped = strcmp(argv[1], "shm") != 0 && stepped_clock_prepare();
+	if (!is_stepped && strcmp(argv[2], "requests") == 0) /* or batches of replies end at their time limit */
+		stepped_clock_slow_down();
 	if (argc == 4)
 		check(weft_trace_record(strtod(argv[3], NULL), discard));
 	if (strcmp(argv[1], "udp") == 0)
