@@ -237,6 +237,23 @@ def test_a_restored_file_is_noticed_without_inotify(host: Host, scratch: Path) -
 
 
 @pytest.mark.full
+def test_restored_files_are_noticed_among_more_than_are_polled_at_once(host: Host, scratch: Path) -> None:
+    holder = host.start(*WITHOUT_INOTIFY, "weft", "cache", "serve", "--budget=4MiB", "--dir", scratch / "disk")
+    holder.expect("ready")
+    blobs = [cache(host, "put", "--pin", input=str(number)).stdout.strip() for number in range(1030)]
+    put(host, random_file(scratch, 4 * MIB), "--pin", "--wait")  # displaces them from memory
+    for blob in blobs:
+        (scratch / f"disk/{blob}.blob").rename(scratch / blob)
+        assert cache(host, "pin", "--wait", blob, check=False).returncode
+    for blob in blobs[-1], blobs[0], blobs[-2]:
+        assert "damaged" in state(host, blob)
+        (scratch / blob).rename(scratch / f"disk/{blob}.blob")
+        eventually(lambda: "damaged" not in state(host, blob))
+        assert cache(host, "get", blob).stdout == str(blobs.index(blob))
+    assert holder.stop() == 0
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("wrapper", [(), WITHOUT_INOTIFY], ids=["inotify", "no_inotify"])
 def test_copies_do_not_count_a_file_that_is_deleted_on_another_host(cluster: Cluster, scratch: Path,
                                                                     wrapper: tuple[str, ...]) -> None:
