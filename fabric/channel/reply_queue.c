@@ -90,7 +90,7 @@ static size_t node_used_bytes(const struct weft__context *context)
 }
 
 /*
- * A loan cannot be taken back, so the last quarter of the memory is for local requesters that release their replies. It counts
+ * A loan cannot be taken back, so the last quarter of the memory is for local requesters that read their replies. It counts
  * segments, because they may be full at half of their size, and buffers, because segments outlast a peak.
  */
 static bool has_borrowed_its_share(const struct weft__link *link)

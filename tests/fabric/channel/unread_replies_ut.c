@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * A local requester that holds large replies cannot take the server's last buffers.
+ * A local requester that does not read its large replies cannot take the server's last buffers.
  */
 #include "channel/channels.h"
 #include "channel/reply.h"
