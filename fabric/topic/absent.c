@@ -25,6 +25,7 @@
 /* Special times of an interest marker: publishers have missed no subscription, or may have missed all. */
 #define TIME_CURRENT UINT64_C(0)
 #define TIME_ALWAYS (2 * SECOND_NS)
+#define TIME_AWAY (4 * SECOND_NS) /* they have missed none so far, but the host is unreachable */
 
 static void path_of(const struct topic_host *host, const char *prefix, char path[PATH_MAX])
 {
@@ -43,15 +44,6 @@ static void create(const char *path)
 		weft_log(WEFT_LOG_WARN, "fallback", "cannot create the marker file %s: %m", path);
 }
 
-/* Only the wall clock spans a reboot. */
-static uint64_t wall_clock_ns(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_REALTIME, &now);
-	return (uint64_t)now.tv_sec * SECOND_NS + (uint64_t)now.tv_nsec;
-}
-
 static void set_time(const char *path, uint64_t time_ns)
 {
 	const struct timespec time = {(time_t)(time_ns / SECOND_NS), (long)(time_ns % SECOND_NS)};
@@ -67,7 +59,8 @@ void weft__topic_interest_save(struct topic_host *host)
 	const struct topic_core *core = &host->table->endpoint->core;
 	const struct topic_peer *peer = &host->peer;
 	bool is_in_touch = !topic_is_away(peer) && peer->loss.interest_state == TOPIC_INTEREST_CURRENT;
-	uint64_t age_ns = 0, now_ns;
+	enum topic_saved_interest lossless = is_in_touch ? TOPIC_SAVED_CURRENT : TOPIC_SAVED_AWAY;
+	uint64_t age_ns = 0, now_ns, lossless_ns = is_in_touch ? TIME_CURRENT : TIME_AWAY;
 	char path[PATH_MAX];
 
 	if (!core->losses.on_activity || !core->losses.published || host->marker == TOPIC_MARKER_UNKNOWN ||
@@ -76,14 +69,14 @@ void weft__topic_interest_save(struct topic_host *host)
 	if (!is_in_touch || (peer->loss.is_due && host->saved_interest == TOPIC_SAVED_OUTDATED))
 		age_ns = topic_min(weft__topic_loss_unreported_age(core, peer), INT64_MAX);
 	if (age_ns ? host->saved_interest == TOPIC_SAVED_OUTDATED && age_ns <= core->now_ns - host->outdated_ns
-		   : host->saved_interest == TOPIC_SAVED_CURRENT)
+		   : host->saved_interest == lossless)
 		return;
 	path_of(host, INTEREST_PREFIX, path);
 	if (host->saved_interest == TOPIC_NOT_SAVED)
 		create(path);
-	now_ns = wall_clock_ns();
-	set_time(path, age_ns ? topic_max(now_ns - topic_min(now_ns, age_ns), TIME_ALWAYS) : TIME_CURRENT);
-	host->saved_interest = age_ns ? TOPIC_SAVED_OUTDATED : TOPIC_SAVED_CURRENT;
+	now_ns = topic_wall_clock_ns();
+	set_time(path, age_ns ? topic_max(now_ns - topic_min(now_ns, age_ns), TIME_ALWAYS) : lossless_ns);
+	host->saved_interest = age_ns ? TOPIC_SAVED_OUTDATED : lossless;
 	host->outdated_ns = core->now_ns - age_ns;
 }
 
@@ -101,7 +94,7 @@ static bool inherit_time(struct topic_host *host, const char *path)
 
 static void load_interest(struct topic_core *core, struct topic_host *host)
 {
-	uint64_t now_ns = wall_clock_ns(), time_ns;
+	uint64_t now_ns = topic_wall_clock_ns(), time_ns;
 	char path[PATH_MAX];
 
 	path_of(host, INTEREST_PREFIX, path);
@@ -113,8 +106,18 @@ static void load_interest(struct topic_core *core, struct topic_host *host)
 	time_ns = host->inherited_time_ns;
 	if (topic_have_publishers_run(core) || time_ns > now_ns) /* the latter if the clock was set back */
 		time_ns = TIME_ALWAYS;
-	if (time_ns != TIME_CURRENT)
+	if (time_ns != TIME_CURRENT && time_ns != TIME_AWAY)
 		weft__topic_loss_on_outdated(core, &host->peer, now_ns - topic_min(now_ns, time_ns));
+}
+
+void weft__topic_notice_widen(struct topic_host *host)
+{
+	const struct topic_notice *notice = &host->peer.loss.notice;
+	struct topic_core *core = &host->table->endpoint->core;
+
+	if (notice->is_set && notice->span_ns != WEFT_NEVER &&
+	    (!host->has_inherited_time || host->inherited_time_ns != TIME_CURRENT))
+		weft__topic_loss_notify(core, &host->peer, core->now_ns - notice->until_ns, notice->filter);
 }
 
 /* It deletes a marker that is outdated that far already, or those of hosts that never return would pile up. */
@@ -228,6 +231,8 @@ void weft__topic_marker_load(struct topic_host *host)
 		return;
 	if (host->marker == TOPIC_MARKER_UNKNOWN) {
 		load_interest(core, host);
+		if (host->table->endpoint->will.has_executed)
+			weft__topic_notice_widen(host);
 		path_of(host, ABSENT_PREFIX, path);
 		host->marker = lstat(path, &file) == 0 ? TOPIC_MARKER_PRESENT : TOPIC_MARKER_ABSENT;
 		if (host->marker == TOPIC_MARKER_PRESENT)

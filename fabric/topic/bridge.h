@@ -47,7 +47,12 @@ struct topic_host {
 	struct topic_outbox outboxes[2]; /* by priority */
 	enum { TOPIC_MARKER_UNKNOWN, TOPIC_MARKER_ABSENT, TOPIC_MARKER_PRESENT } marker; /* see absent.c */
 	/* Its interest marker: what this bridge has saved, and the time that the file had before. */
-	enum { TOPIC_NOT_SAVED, TOPIC_SAVED_CURRENT, TOPIC_SAVED_OUTDATED } saved_interest;
+	enum topic_saved_interest {
+		TOPIC_NOT_SAVED,
+		TOPIC_SAVED_CURRENT,
+		TOPIC_SAVED_AWAY,
+		TOPIC_SAVED_OUTDATED
+	} saved_interest;
 	uint64_t outdated_ns; /* since when; it may wrap */
 	uint64_t inherited_time_ns;
 	bool has_inherited_time;
@@ -183,6 +188,8 @@ void weft__topic_published_load(struct weft_topic_bridge *bridge);
 void weft__topic_marker_update(struct topic_host *host, bool has_streams);
 /* After a frame from the host. */
 void weft__topic_interest_save(struct topic_host *host);
+/* Extends the host's notice to its older subscriptions, unless the previous bridge knew them all when it ended. */
+void weft__topic_notice_widen(struct topic_host *host);
 /* Before the hosts are removed. */
 void weft__topic_markers_close(struct weft_topic_bridge *bridge);
 

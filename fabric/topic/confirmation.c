@@ -12,14 +12,6 @@
 #define LEASE_NS UINT64_C(100000000) /* of a status. Creating a recording waits for longer than this */
 #define PROBE_NS UINT64_C(250000000) /* for which a stream with subscribers waits for the next status */
 
-static struct topic_peer *find_bridge(const struct topic_core *core)
-{
-	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (topic_is_bridge(TOPIC_PEER(at)))
-			return TOPIC_PEER(at);
-	return NULL;
-}
-
 static bool is_connected(const struct topic_peer *bridge)
 {
 	return bridge && (!topic_is_away(bridge) || topic_is_silent(bridge));
@@ -110,7 +102,7 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 		part->state = TOPIC_CONFIRMED;
 		return;
 	}
-	bridge = find_bridge(core);
+	bridge = topic_find_bridge(core);
 	if (!may_lack_recording(core, bridge, part->began_ns)) {
 		if (core->has_lost_bridge && !is_connected(bridge)) /* it cannot see the saved list */
 			core->list.unrecorded |= weft__topic_loss_filter(stream->topic);

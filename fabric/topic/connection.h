@@ -83,7 +83,7 @@ void weft__topic_discovery_refresh(struct topic_endpoint *endpoint);
 
 /* ---- will.c ---- */
 
-/* Before the first message of a stream that is published here. */
+/* Before the first message of a stream that is published here. A later call is for a new bridge. */
 void weft__topic_wills_send(struct topic_endpoint *endpoint, struct topic_stream *stream);
 /* Revokes the endpoint's wills if no stream needs one any more. */
 void weft__topic_wills_poll(struct topic_endpoint *endpoint);
@@ -102,8 +102,26 @@ void weft__topic_unsent_init(struct topic_endpoint *endpoint);
  */
 bool weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream);
 bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter);
-/* For a bridge, before it saves the recordings for the first time: turns the markers into loss notices. */
+/* For a bridge, before it saves the recordings for the first time: turns the markers and saved wills into loss notices. */
 void weft__topic_unsent_load(struct topic_endpoint *endpoint);
+/* Creates the files of this session's saved will, where it would leave markers. */
+void weft__topic_unsent_create_wills(struct topic_endpoint *endpoint);
+
+/* ---- saved_will.c ---- */
+
+/* The session's bridge is down, so an outage begins. */
+void weft__topic_saved_will_begin(struct topic_endpoint *endpoint);
+/* In an outage, before a message. Only the first call for a stream can write to a file. */
+void weft__topic_saved_will_add(struct topic_endpoint *endpoint, struct topic_stream *stream);
+/* Before a stream that is published here is freed. */
+void weft__topic_saved_will_remove(struct topic_endpoint *endpoint, const struct topic_stream *stream);
+/* In an outage: updates the will, or revokes it if the outage is over. */
+void weft__topic_saved_will_poll(struct topic_endpoint *endpoint);
+/* After each frame from a socket whose other end is still open. */
+void weft__topic_saved_will_on_frame(struct connection *first);
+void weft__topic_saved_will_close(struct topic_endpoint *endpoint);
+/* For a bridge: takes the file, and executes its will now or when its session ends. list_ns: the time of the saved recordings. */
+void weft__topic_saved_will_load(struct topic_endpoint *endpoint, struct topic_will_file *file, uint64_t list_ns);
 
 /* ---- snapshot.c ---- */
 

@@ -164,6 +164,7 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 		is_unread = false;
 	}
 	core->has_undelivered |= !weft__topic_unsent_on_close(endpoint, stream);
+	weft__topic_saved_will_remove(endpoint, stream);
 	if (is_unread)
 		warn_of_no_bridge(endpoint, "no subscriber got the messages");
 	if (stream->next > 1 && endpoint->startup == TOPIC_STARTUP_LATE) {

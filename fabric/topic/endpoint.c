@@ -35,6 +35,8 @@ static void hang_up(struct connection *connection)
 	close(connection->watch.fd);
 	connection->watch.fd = connection->socket_fd = -1;
 	weft__topic_discovered(connection);
+	if (connection->slot == TOPIC_BRIDGE_SLOT && !connection->first) /* it has ended before its hello */
+		weft__topic_saved_will_begin(connection->endpoint);
 }
 
 static void connection_free(struct connection *connection)
@@ -65,6 +67,7 @@ static void remove_peer(struct connection *connection)
 	weft__topic_peer_move(core, &connection->peer, &endpoint->absent_bridge);
 	weft__topic_peer_suspend(core, &endpoint->absent_bridge);
 	core->has_lost_bridge = true;
+	weft__topic_saved_will_begin(endpoint);
 }
 
 void weft__topic_connection_close(struct connection *connection)
@@ -200,6 +203,8 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 	else if (len > 0 && !receive_hello(connection, (size_t)len))
 		len = 0;
 	endpoint->is_draining = false;
+	if (len > 0 && !(events & EPOLLHUP))
+		weft__topic_saved_will_on_frame(connection->first);
 	if (len > 0)
 		weft__topic_discovery_note(connection->first);
 	else if (connection->has_sent)
@@ -363,6 +368,8 @@ static unsigned int poll_endpoint(void *user)
 	count = weft__topic_poll(topic_endpoint_core(endpoint));
 	if (endpoint->deliver)
 		count += endpoint->deliver(endpoint);
+	if (endpoint->will.is_in_outage)
+		weft__topic_saved_will_poll(endpoint);
 	if (endpoint->has_wills)
 		weft__topic_wills_poll(endpoint);
 	if (core->deadline_ns == WEFT_NEVER)
@@ -466,8 +473,7 @@ void weft__topic_endpoint_stop(struct topic_endpoint *endpoint)
 	weft__topic_wills_poll(endpoint);
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		weft__topic_connection_close(CONNECTION(link));
-	if (endpoint->absent_bridge.loss.is_due)
-		(void)weft__topic_unsent_mark(endpoint, endpoint->absent_bridge.loss.notice.filter);
+	weft__topic_saved_will_close(endpoint);
 	if (topic_is_away(&endpoint->absent_bridge))
 		weft__topic_peer_remove(&endpoint->core, &endpoint->absent_bridge);
 	for (unsigned int zone = 0; zone < TOPIC_ZONE_HOSTS; zone++) {

@@ -8,6 +8,7 @@
 
 #include "topic/domain.h"
 #include "topic/protocol.h"
+#include "topic/will_file.h"
 
 #include <stdatomic.h>
 #include <weft/receive.h>
@@ -29,6 +30,24 @@ enum topic_startup {
 	TOPIC_STARTUP_DONE,    /* it has met a bridge that was ready, or has warned */
 };
 
+/* saved_will.c */
+struct topic_saved_will {
+	struct topic_will_file *files; /* a session's own, or those that a bridge watches */
+	/* Of a session. */
+	bool is_in_outage;               /* from the end of a bridge until the next one is ready */
+	bool needs_files;                /* it has not tried to create them since that end */
+	unsigned int stream_count;       /* unfinished streams that have had a message in the outage */
+	uint64_t filter;                 /* of those streams */
+	bool has_unanswered;             /* a known subscription has not heard of one of them */
+	uint64_t heard_ns;               /* the last frame of a ready bridge: younger subscriptions may be unknown */
+	struct topic_notice notice;      /* a copy of the one that waits for the bridge */
+	struct topic_will_content saved; /* on the worker's clock */
+	/* Of a bridge. */
+	struct weft_timer timer;
+	unsigned int watched_count;
+	bool has_executed;
+};
+
 struct topic_endpoint {
 	struct weft_node *node;
 	struct weft_worker *worker;
@@ -43,6 +62,7 @@ struct topic_endpoint {
 	bool is_closing;
 	bool is_bridge_accounted_for; /* it has met one, or has warned that there is none */
 	uint64_t marked, marked_ns;   /* the filter of the markers that it has left since that time: see unsent.c */
+	struct topic_saved_will will;
 	int snapshot_fd;
 	struct weft_list connections;
 	struct weft_list wills;          /* streams that a peer may not have heard of: see will.c */

@@ -125,13 +125,15 @@ void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *f
 	report(core, from, notice_of(core, age_ns, filter));
 }
 
-void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t filter)
+void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t span_ns, uint64_t filter)
 {
+	const struct topic_notice notice = {true, core->now_ns - age_ns, filter, span_ns};
+
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
-			notify_if_interested(core, TOPIC_PEER(at), notice_of(core, age_ns, filter));
-	merge(core, &core->losses.for_hosts, notice_of(core, age_ns, filter));
-	record_activity(core, filter, 0);
+			notify_if_interested(core, TOPIC_PEER(at), notice);
+	merge(core, &core->losses.for_hosts, notice);
+	record_activity(core, filter == TOPIC_LOSS_ANY ? 0 : filter, 0); /* that filter never shrinks */
 }
 
 static int send_loss(struct topic_core *core, struct topic_peer *peer, enum loss_kind kind, uint64_t id,

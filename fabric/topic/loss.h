@@ -22,8 +22,8 @@ void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, u
 int weft__topic_loss_send_unrecorded(struct topic_core *core, struct topic_peer *bridge, uint64_t filter);
 /* Tells this session's subscriptions, or the peers that this bridge forwards to, that the peer's messages may be missing. */
 void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter);
-/* The same for a bridge, about messages that were published on its host. */
-void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t filter);
+/* The same for a bridge, about messages that were published on its host. span_ns: as in struct topic_notice. */
+void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t span_ns, uint64_t filter);
 bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t number,
 			      struct weft__decoder *in);
 bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in);
@@ -65,6 +65,14 @@ bool weft__topic_loss_is_reported_by_peer(const struct topic_core *core, const s
 void weft__topic_loss_on_close(struct topic_core *core, const struct topic_reader *reader);
 /* Before a stream loses its upstream. */
 void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stream *stream);
+
+static inline struct topic_peer *topic_find_bridge(const struct topic_core *core)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (topic_is_bridge(TOPIC_PEER(at)))
+			return TOPIC_PEER(at);
+	return NULL;
+}
 
 /* The age of a notice to a host that has just been added. Younger subscriptions were still becoming known, and are not told. */
 static inline uint64_t topic_join_margin_ns(const struct topic_core *core)

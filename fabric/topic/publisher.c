@@ -295,6 +295,8 @@ static inline int append(struct weft_publisher *publisher, const void *data, siz
 		weft__topic_announce_now(&publisher->topics->endpoint);
 	if (WEFT_UNLIKELY(publisher->stream->next == 1))
 		weft__topic_wills_send(&publisher->topics->endpoint, publisher->stream);
+	if (WEFT_UNLIKELY(publisher->topics->endpoint.will.is_in_outage))
+		weft__topic_saved_will_add(&publisher->topics->endpoint, publisher->stream);
 	if (weft__trace_is_on() && !weft__trace_skip())
 		trace_next(publisher->stream);
 	rc = weft__topic_publish(&publisher->topics->endpoint.core, publisher->stream, data, len_bytes, loan);

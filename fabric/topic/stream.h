@@ -178,6 +178,7 @@ struct topic_stream {
 	struct weft_list readers;
 	unsigned int readers_opened;
 	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;
+	bool is_in_will; /* the session's saved will covers it */
 	struct topic_node *node;
 	struct weft_hash_node by_id;
 

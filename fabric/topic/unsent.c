@@ -23,10 +23,12 @@
 #define TICK_MS 20
 #define RENEW_MS 20 /* a session renews a marker at most this often */
 #define VERSION "1"
+#define WILL_VERSION "1"
+#define ENDED_WILLS_MAX 64u /* of a user in a directory */
 
 /* The markers of one domain. A name is the prefix, two digits for the bit, and a random end, or another user could take it first. */
 struct markers {
-	char prefix[48];
+	char prefix[48], will_prefix[48];
 	char list_dir[PATH_BYTES]; /* where the saved recordings are */
 	struct timespec time;
 	DIR *dir;
@@ -45,6 +47,7 @@ static bool markers_init(struct markers *markers, const struct topic_domain *dom
 							  domain->uid_count, path)
 			 : weft__saved_recordings_open(domain->id, domain->dir, domain->uids, domain->uid_count, path);
 	struct stat list;
+	uint64_t hash;
 	bool has_list = fd >= 0 && fstat(fd, &list) == 0;
 
 	if (fd >= 0)
@@ -54,10 +57,11 @@ static bool markers_init(struct markers *markers, const struct topic_domain *dom
 	*markers = (struct markers){.time = list.st_mtim};
 	memcpy(markers->list_dir, path, strrchr(path, '/') - path);
 	/* In the shared directory, the list's name also tells network namespaces apart. */
-	(void)snprintf(markers->prefix, sizeof markers->prefix, "weft-unsent-" VERSION "-%016" PRIx64 "-",
-		       *domain->dir && !shared_dir
-			       ? domain->id
-			       : weft_siphash((const uint64_t[2]){0}, path, strrchr(path, '-') - path));
+	hash = *domain->dir && !shared_dir ? domain->id
+					   : weft_siphash((const uint64_t[2]){0}, path, strrchr(path, '-') - path);
+	(void)snprintf(markers->prefix, sizeof markers->prefix, "weft-unsent-" VERSION "-%016" PRIx64 "-", hash);
+	(void)snprintf(markers->will_prefix, sizeof markers->will_prefix, "weft-will-" WILL_VERSION "-%016" PRIx64 "-",
+		       hash);
 	return true;
 }
 
@@ -77,6 +81,17 @@ static bool next_marker(struct markers *markers)
 			return true;
 	}
 	return false;
+}
+
+/* Opens the next saved will among the entries of dir, which may be NULL. */
+static struct topic_will_file *next_will(const struct markers *markers, DIR *entries, const char *dir)
+{
+	struct topic_will_file *file = NULL;
+
+	for (const struct dirent *entry; !file && entries && (entry = readdir(entries));)
+		if (strncmp(entry->d_name, markers->will_prefix, strlen(markers->will_prefix)) == 0)
+			file = weft__topic_will_file_open(dir, entry->d_name);
+	return file;
 }
 
 /* ---- a session ---- */
@@ -113,6 +128,44 @@ static const char *dir_of(const struct markers *markers, const struct topic_doma
 	return *domain->user_dir.path ? domain->user_dir.path : *domain->dir ? domain->dir : markers->list_dir;
 }
 
+/* A reboot empties the runtime directory. A container sees neither of these. */
+static bool markers_init_durable(struct markers *markers, const struct topic_domain *domain)
+{
+	return *domain->dir && (markers_init(markers, domain, SAVED_RECORDINGS_SHARED_DIR) ||
+				markers_init(markers, domain, SAVED_RECORDINGS_SERVICE_DIR));
+}
+
+/* First cleans up after this user's ended sessions: it deletes empty and outdated wills, and turns the excess into markers. */
+static void create_will(struct topic_endpoint *endpoint, struct markers *markers, const char *dir)
+{
+	uint64_t list_ns = topic_time_ns(markers->time);
+	DIR *entries = opendir(dir);
+	unsigned int count = 0;
+
+	for (struct topic_will_file *file; (file = next_will(markers, entries, dir));) {
+		bool deletes = file->uid == geteuid() && !weft__topic_will_file_is_locked(file);
+		uint64_t filter = deletes ? weft__topic_will_file_read(file).filter : 0;
+
+		if (filter && file->list_ns == list_ns)
+			deletes = ++count >= ENDED_WILLS_MAX && mark(markers, dir, filter) == 0;
+		weft__topic_will_file_close(&file, deletes);
+	}
+	if (entries)
+		closedir(entries);
+	weft__topic_will_file_create(&endpoint->will.files, dir, markers->will_prefix, list_ns);
+}
+
+void weft__topic_unsent_create_wills(struct topic_endpoint *endpoint)
+{
+	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
+	struct markers markers;
+
+	if (markers_init(&markers, domain, NULL))
+		create_will(endpoint, &markers, dir_of(&markers, domain));
+	if (markers_init_durable(&markers, domain))
+		create_will(endpoint, &markers, markers.list_dir);
+}
+
 void weft__topic_unsent_init(struct topic_endpoint *endpoint)
 {
 	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
@@ -122,6 +175,8 @@ void weft__topic_unsent_init(struct topic_endpoint *endpoint)
 	if (endpoint->core.list.is_saved && markers_init(&markers, domain, NULL))
 		weft__topic_loss_on_bridge_down(&endpoint->core,
 						faccessat(AT_FDCWD, dir_of(&markers, domain), W_OK, AT_EACCESS) == 0);
+	if (endpoint->core.list.is_saved)
+		weft__topic_saved_will_begin(endpoint);
 }
 
 bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
@@ -140,10 +195,7 @@ bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
 			 markers.prefix);
 		return false;
 	}
-	/* A reboot empties the runtime directory. A container sees neither of these. */
-	if (filter && *domain->dir &&
-	    (markers_init(&markers, domain, SAVED_RECORDINGS_SHARED_DIR) ||
-	     markers_init(&markers, domain, SAVED_RECORDINGS_SERVICE_DIR)))
+	if (filter && markers_init_durable(&markers, domain))
 		(void)mark(&markers, markers.list_dir, filter);
 	endpoint->marked |= filter;
 	return true;
@@ -189,15 +241,26 @@ static uint64_t age_of(const struct stat *file)
 static void load(struct topic_core *core, const struct topic_domain *domain, struct markers *markers, const char *dir)
 {
 	markers->dir = opendir(dir);
+	if (!markers->dir)
+		return;
+	/* Wills come first, because a session may turn one into a marker meanwhile. */
+	for (struct topic_will_file *file; (file = next_will(markers, markers->dir, dir));) {
+		if (may_publish(core, domain, file->uid))
+			weft__topic_saved_will_load(WEFT_CONTAINER_OF(core, struct topic_endpoint, core), file,
+						    topic_time_ns(markers->time));
+		else
+			weft__topic_will_file_close(&file, false);
+	}
+	rewinddir(markers->dir);
 	while (next_marker(markers)) {
 		if (markers->file.st_mtim.tv_sec == markers->time.tv_sec &&
 		    markers->file.st_mtim.tv_nsec == markers->time.tv_nsec &&
 		    may_publish(core, domain, markers->file.st_uid))
-			weft__topic_loss_notify_hosts(core, age_of(&markers->file), UINT64_C(1) << markers->bit);
+			weft__topic_loss_notify_hosts(core, age_of(&markers->file), WEFT_NEVER,
+						      UINT64_C(1) << markers->bit);
 		(void)unlinkat(dirfd(markers->dir), markers->name, 0);
 	}
-	if (markers->dir)
-		closedir(markers->dir);
+	closedir(markers->dir);
 }
 
 void weft__topic_unsent_load(struct topic_endpoint *endpoint)

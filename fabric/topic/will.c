@@ -58,7 +58,7 @@ static void send_will(struct connection *connection, struct topic_stream *stream
 	size_t len_bytes = weft__topic_first_offer(core, stream, &connection->peer);
 
 	core->frame[TOPIC_HEADER_BYTES - 1] = TOPIC_WILL;
-	if (connection->wills.sent < WILLS_MAX && send_frame(connection, core->frame, len_bytes))
+	if (stream->next == 1 && connection->wills.sent < WILLS_MAX && send_frame(connection, core->frame, len_bytes))
 		connection->wills.sent++;
 	else
 		send_will_for_all(connection, weft__topic_loss_filter(stream->topic));
@@ -78,7 +78,8 @@ void weft__topic_wills_send(struct topic_endpoint *endpoint, struct topic_stream
 	if (weft__is_replay_topic(stream->topic))
 		return;
 	WEFT_LIST_FOR_EACH(at, &endpoint->connections) {
-		if (!needs_will(CONNECTION(at), stream))
+		if (!needs_will(CONNECTION(at), stream) ||
+		    (stream->next > 1 && !topic_is_bridge(&CONNECTION(at)->peer)))
 			continue;
 		send_will(CONNECTION(at), stream);
 		topic_enlist(&endpoint->wills, &stream->in_wills);

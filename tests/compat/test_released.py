@@ -25,7 +25,7 @@ from perf_helpers import PATIENT
 from random_operator import SEED, Operator
 from repair_helpers import weft as administer
 from replay_helpers import drain, join as join_recording, reopen_upgrade
-from topic_helpers import account, numbers
+from topic_helpers import account, numbers, subscribe
 from traffic import Traffic
 
 pytestmark = pytest.mark.full
@@ -300,6 +300,26 @@ def test_a_log_a_cursor_and_a_group_survive_a_rollback(versions, cluster):
             assert (read.stdout, read.stderr) == (f"{step + 1}\n", "")
         assert drain(host) == numbers(3)
         assert recorder.stop() == 0
+
+
+@pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)
+@pytest.mark.parametrize("session, successor", [("new", "old"), ("old", "new")])
+def test_a_publisher_outlasts_an_outage_of_weftd_and_leaves_no_will(session, successor, versions, cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    earlier = set(Path("/var/tmp").glob("weft-will-*"))
+    local, remote = subscribe(first, "t"), subscribe(second, "t", "--json")
+    publisher = first.start(*versions[session].weft, "pub", "--wait", 2, "t", stdin=subprocess.PIPE)
+    os.write(publisher.popen.stdin.fileno(), b"1\n")
+    remote.expect('"1"')
+    cluster.stop(first)
+    publisher.expect("weftd has gone")
+    os.write(publisher.popen.stdin.fileno(), b"2\n")
+    local.expect("t 2")
+    cluster.start(first, weftd=versions[successor].weftd)
+    remote.expect('"2"')
+    eventually(lambda: set(Path("/var/tmp").glob("weft-will-*")) <= earlier, "the will's removal")
+    publisher.popen.stdin.close()
+    assert publisher.wait() == 0 and "missed" not in remote.stdout
 
 
 @pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)

@@ -1,17 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sessions that publish while their weftd is down or hangs."""
 import itertools
+import json
 import signal
+import struct
 import subprocess
+from pathlib import Path
 
 import pytest
 
 from cluster import all_alive, await_states
-from harness import compile_c, eventually
-from topic_helpers import subscribe
+from harness import SOURCE, compile_c, eventually
+from topic_helpers import publish, subscribe
 
 pytestmark = pytest.mark.full
 
+ENDED_WILLS_MAX = 64
+NOTICE = {"topic": "t", "publisher": "0" * 16, "sequence": 1, "missed": None}
 # With an argument, the session is on a worker that only its own calls poll.
 PUBLISH_EACH_LINE = r"""
 #include <stdio.h>
@@ -83,3 +88,169 @@ def test_the_first_publisher_after_a_long_outage_succeeds(cluster, scratch, argu
     assert [publishes(session, f"after{number}") for number in range(3)] == [True] * 3, session.stdout
     if has_subscriber:
         subscriber.expect("after0")
+
+
+def reports(subscriber):
+    return [message for message in map(json.loads, subscriber.stdout.split("\n")[:-1]) if "missed" in message]
+
+
+def assert_no_report(host, topic, subscriber):
+    host.run("weft", "pub", "--wait", 1, topic, input="last\n")
+    subscriber.expect("last")
+    assert not reports(subscriber)
+
+
+@pytest.fixture
+def wills():
+    """Lists the files of this test's saved wills."""
+    def find():
+        return set(Path("/var/tmp").glob("weft-will-1-????????????????-??????"))
+
+    earlier = find()
+    return lambda: find() - earlier
+
+
+def kill_a_publisher(host, topic):
+    local, publisher = subscribe(host, topic), publish(host, topic)
+    publisher.send(1, 1)
+    local.expect(f"{topic} 1")
+    publisher.kill()
+    local.kill()
+
+
+@pytest.mark.parametrize("has_met_weftd, restarts", [(True, 0), (False, 0), (True, 1), (True, 2)])
+def test_a_session_that_is_killed_before_it_reaches_the_next_weftd_is_reported(cluster, wills, has_met_weftd, restarts):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    spared = "t.old" if has_met_weftd else "other"
+    bystander = subscribe(second, spared, "--json")
+    first.run("weft", "pub", "--wait", 1, spared, input="known\n")
+    if not has_met_weftd:
+        cluster.stop(first)
+    local, publisher = subscribe(first, "t"), publish(first, "t")
+    publisher.send(1, 1)
+    local.expect("t 1")
+    if has_met_weftd:
+        cluster.stop(first)
+        publisher.expect("weftd has gone")
+    subscriber = subscribe(second, "t", "--json")
+    publisher.send(2, 2)
+    local.expect("t 2")
+    if restarts:  # weftd finds the will locked
+        publisher.popen.send_signal(signal.SIGSTOP)
+        for start in (cluster.start, cluster.restart)[:restarts]:
+            start(first)
+            first.await_cluster()
+        first.run("weft", "pub", "--wait", 2, "t", input="locked\n")
+        subscriber.expect("locked")
+        assert wills() and not reports(subscriber)
+    publisher.kill()
+    if not restarts:
+        cluster.start(first)
+    eventually(lambda: NOTICE in reports(subscriber), "the notice")
+    assert_no_report(first, spared, bystander)
+    assert not wills()
+
+
+@pytest.mark.parametrize("is_killed", [True, False])
+def test_a_publisher_that_waits_for_weftd_is_reported_only_if_it_is_killed(cluster, scratch, wills, is_killed):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    local, subscriber = subscribe(first, "t"), subscribe(second, "t", "--json")
+    first.run("weft", "pub", "--wait", 2, "t", input="known\n")
+    session = start_session(first, scratch)
+    assert publishes(session, "before")
+    cluster.stop(first)
+    session.popen.stdin.write(b"meanwhile\n")
+    session.popen.stdin.flush()
+    local.expect("meanwhile")
+    eventually(lambda: any(path.read_bytes() for path in wills()), "the will")
+    session.popen.send_signal(signal.SIGKILL if is_killed else signal.SIGSTOP)
+    cluster.start(first)
+    first.await_cluster()
+    if is_killed:
+        eventually(lambda: NOTICE in reports(subscriber), "the notice")
+        return
+    assert wills()
+    session.popen.send_signal(signal.SIGCONT)
+    session.expect("meanwhile: ok")
+    eventually(lambda: not wills(), "the will's removal")
+    session.kill()
+    descriptors = f"/proc/{first.member.popen.pid}/fd"
+    eventually(lambda: "weft-will" not in first.run("ls", "-l", descriptors, check=False).stdout, "the watch's end")
+    assert_no_report(first, "t", subscriber)
+
+
+def test_a_will_covers_the_older_subscriptions_of_a_host_that_was_unreachable(cluster, network):
+    first, second = hosts = cluster.up(2, "--grace", "10m", voters=1)
+    local, other = subscribe(first, "t"), subscribe(second, "other")
+    publish(first, "other", "--wait", 1).send(1, 1)
+    other.expect("other 1")
+    network.block(hosts)
+    await_states([first], {"h1": "alive", "h2": "dead"})
+    subscriber, publisher = subscribe(second, "t", "--json"), publish(first, "t")
+    publisher.send(1, 1)
+    local.expect("t 1")
+    cluster.kill(first)
+    assert [path.stat().st_mtime for path in first.directory.rglob("had-interest-1-*")] == [4]
+    publisher.expect("weftd has gone")
+    publisher.send(2, 2)
+    local.expect("t 2")
+    publisher.kill()
+    network.block()
+    cluster.start(first)
+    eventually(lambda: NOTICE in reports(subscriber), "the notice")
+
+
+def test_wills_beyond_the_limit_become_markers(cluster, wills):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    cluster.stop(first)
+    kill_a_publisher(first, "t")
+    will, = wills()
+    content = will.read_bytes()
+    empty, outdated = b"", bytes(8) + content[8:]
+    for number, each in enumerate([empty, outdated] + [content] * ENDED_WILLS_MAX):
+        Path(f"{str(will)[:-6]}{number:06}").write_bytes(each)
+    kill_a_publisher(first, "local")
+    assert len(wills()) == ENDED_WILLS_MAX
+    for path in wills():
+        assert path.read_bytes() not in (empty, outdated)
+        path.unlink()
+    cluster.start(first)
+    assert eventually(lambda: reports(subscriber), "the notice") == [NOTICE]
+    assert_no_report(first, "other", bystander)
+
+
+def test_weftd_reads_a_will_of_version_1_and_ignores_invalid_files(cluster, scratch, wills):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+    cluster.stop(first)
+    kill_a_publisher(first, "other")
+    will, = wills()
+    content = will.read_bytes()
+    # The first field must stay the time of this host's saved list.
+    will.write_bytes(content[:8] + (SOURCE / "tests/compat/topic-will-1").read_bytes()[8:])
+    empty, short, outdated, link, fifo = (Path(f"{str(will)[:-6]}{number:06}") for number in range(5))
+    empty.touch()
+    short.write_bytes(content[:-1])
+    outdated.write_bytes(bytes(8) + content[8:])
+    (scratch / "target").write_bytes(content)
+    link.symlink_to(scratch / "target")
+    first.run("mkfifo", fifo)
+    cluster.start(first)
+    assert eventually(lambda: reports(subscriber), "the notice") == [NOTICE]
+    assert_no_report(first, "other", bystander)
+    assert wills() == {link, fifo}
+    link.unlink()
+    fifo.unlink()
+
+
+def test_a_will_of_all_ones_does_not_mark_all_topics_as_published(cluster, wills):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    subscriber = subscribe(second, "t", "--json")
+    cluster.stop(first)
+    kill_a_publisher(first, "other")
+    will, = wills()
+    will.write_bytes(will.read_bytes()[:8] + struct.pack("<3q", -1, -1, -1))
+    cluster.start(first)
+    assert eventually(lambda: reports(subscriber), "the notice") == [NOTICE]
+    assert not list(first.directory.rglob("had-published-1-" + "f" * 16))

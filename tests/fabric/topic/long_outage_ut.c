@@ -264,7 +264,7 @@ static void changes_of_interest_do_not_repeat_a_notice_to_an_old_host(void)
 
 	open_cluster();
 	sim.drops_notices = true;
-	weft__topic_loss_notify_hosts(&sim.hosts[0].bridge->core, 0, TOPIC_LOSS_ANY);
+	weft__topic_loss_notify_hosts(&sim.hosts[0].bridge->core, 0, WEFT_NEVER, TOPIC_LOSS_ANY);
 	for (unsigned int i = 0; i < 20; i++) {
 		subscribe(&other, "other");
 		weft__topic_unsubscribe(&sim.hosts[ABSENT].session, &other);
