@@ -112,12 +112,8 @@ static void load_interest(struct topic_core *core, struct topic_host *host)
 
 void weft__topic_notice_widen(struct topic_host *host)
 {
-	const struct topic_notice *notice = &host->peer.loss.notice;
-	struct topic_core *core = &host->table->endpoint->core;
-
-	if (notice->is_set && notice->span_ns != WEFT_NEVER &&
-	    (!host->has_inherited_time || host->inherited_time_ns != TIME_CURRENT))
-		weft__topic_loss_notify(core, &host->peer, core->now_ns - notice->until_ns, notice->filter);
+	if (!host->has_inherited_time || host->inherited_time_ns != TIME_CURRENT)
+		weft__topic_loss_widen(&host->table->endpoint->core, &host->peer);
 }
 
 /* It deletes a marker that is outdated that far already, or those of hosts that never return would pile up. */

@@ -75,6 +75,14 @@ void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, u
 	schedule(core, peer);
 }
 
+void weft__topic_loss_widen(struct topic_core *core, struct topic_peer *peer)
+{
+	const struct topic_notice *notice = &peer->loss.notice;
+
+	if (notice->is_set && notice->span_ns != WEFT_NEVER)
+		notify_if_interested(core, peer, notice_of(core, age_of(core, notice), notice->filter));
+}
+
 static void tell_subscriptions(struct topic_core *core, struct topic_notice notice)
 {
 	WEFT_LIST_FOR_EACH(at, &core->subscriptions) {

@@ -24,6 +24,8 @@ int weft__topic_loss_send_unrecorded(struct topic_core *core, struct topic_peer 
 void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter);
 /* The same for a bridge, about messages that were published on its host. span_ns: as in struct topic_notice. */
 void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t span_ns, uint64_t filter);
+/* Extends the peer's pending notice to all older subscriptions. */
+void weft__topic_loss_widen(struct topic_core *core, struct topic_peer *peer);
 bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t number,
 			      struct weft__decoder *in);
 bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in);

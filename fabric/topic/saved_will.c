@@ -174,8 +174,6 @@ void weft__topic_saved_will_close(struct topic_endpoint *endpoint)
 
 	if (will->is_in_outage)
 		save(endpoint);
-	if (will->saved.filter && !will->files) /* an empty file may still fit on the disk */
-		(void)weft__topic_unsent_mark(endpoint, will->saved.filter);
 	if (endpoint->core.is_bridge && will->files)
 		weft_timer_cancel(endpoint->worker, &will->timer);
 	while (will->files)

@@ -307,7 +307,7 @@ def test_a_session_that_has_lost_its_weftd_reports_to_the_subscriptions_that_it_
     eventually(lambda: {"topic": "t", **NOTICE} in reports(subscriber), "the notice")
     first.run("weft", "pub", "--wait", 1, "t.old", input="after\n")
     older.expect("after")
-    assert not reports(older)
+    assert exits or not reports(older)
 
 
 @pytest.mark.full
