@@ -473,8 +473,6 @@ void weft__topic_endpoint_stop(struct topic_endpoint *endpoint)
 	weft__topic_wills_poll(endpoint);
 	while ((link = weft_list_pop_front(&endpoint->connections)))
 		weft__topic_connection_close(CONNECTION(link));
-	if (endpoint->absent_bridge.loss.is_due) /* the will may be outdated, and spares older subscriptions */
-		(void)weft__topic_unsent_mark(endpoint, endpoint->absent_bridge.loss.notice.filter);
 	weft__topic_saved_will_close(endpoint);
 	if (topic_is_away(&endpoint->absent_bridge))
 		weft__topic_peer_remove(&endpoint->core, &endpoint->absent_bridge);

@@ -334,12 +334,6 @@ void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_pee
 	peer->loss.interest_state = TOPIC_INTEREST_OUTDATED;
 }
 
-void weft__topic_loss_on_pattern(struct topic_peer *peer, const char *pattern)
-{
-	if (peer->loss.interest_state != TOPIC_INTEREST_CURRENT)
-		peer->loss.new_patterns |= weft__topic_loss_filter(pattern);
-}
-
 /* Tells the host's new subscriptions of the publishers that have ended while this bridge could not know of them. */
 static void notify_new_subscriptions(struct topic_core *core, struct topic_peer *peer)
 {

@@ -39,7 +39,12 @@ void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer);
 /* The peer has become unreachable. */
 void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_peer *peer);
 /* The peer has announced a pattern that it did not have. */
-void weft__topic_loss_on_pattern(struct topic_peer *peer, const char *pattern);
+static inline void weft__topic_loss_on_pattern(struct topic_peer *peer, const char *pattern)
+{
+	if (peer->loss.interest_state != TOPIC_INTEREST_CURRENT)
+		peer->loss.new_patterns |= weft__topic_loss_filter(pattern);
+}
+
 /* The peer has sent its interest or its status. */
 void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *peer);
 /* The peer has become a stream's upstream. */

@@ -174,6 +174,8 @@ void weft__topic_saved_will_close(struct topic_endpoint *endpoint)
 
 	if (will->is_in_outage)
 		save(endpoint);
+	if (endpoint->absent_bridge.loss.is_due) /* the will may be outdated, and spares older subscriptions */
+		(void)weft__topic_unsent_mark(endpoint, endpoint->absent_bridge.loss.notice.filter);
 	if (endpoint->core.is_bridge && will->files)
 		weft_timer_cancel(endpoint->worker, &will->timer);
 	while (will->files)
