@@ -73,6 +73,12 @@ void weft__membership_each_link_state_peer(const struct weft__membership *member
 uint64_t weft__membership_round_ns(const struct weft__membership *membership);
 /* Whether local health is poor. Silence then says little about a peer, and trying other peers would only add to the load. */
 bool weft__membership_is_overloaded(const struct weft__membership *membership);
+/* The last time that this member did not run for more than half a second, or zeros. It may have begun up to a round later. */
+struct weft__membership_stall {
+	uint64_t began_ns, ended_ns;
+};
+
+struct weft__membership_stall weft__membership_last_stall(const struct weft__membership *membership);
 unsigned int weft__membership_count(const struct weft__membership *membership, enum weft_overlay_state state);
 /* Whether the topology allows a link to this member. mesh and hyparview allow any; the others only those they name. */
 bool weft__membership_may_link(const struct weft__membership *membership, uint64_t id);

@@ -145,6 +145,7 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 
 	if (member->id == bridge->own_id)
 		return;
+	weft__topic_stall_check(bridge);
 	weft__topic_shards_member(bridge, member);
 	weft__topic_hosts_update(&bridge->hosts, member);
 	review_host(member, bridge);
@@ -170,6 +171,7 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 		resync(bridge, host);
 	if (message->missed && !message->len_bytes) /* the mesh only reports a loss */
 		return;
+	weft__topic_stall_check(bridge);
 	weft__topic_bridge_receive(&bridge->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
 				   message->data, message->len_bytes);
 	if (host->marker == TOPIC_MARKER_PRESENT)

@@ -255,6 +255,9 @@ void weft__topic_direct_disconnect(struct topic_host *host);
 #define TOPIC_HOST(at) WEFT_CONTAINER_OF(at, struct topic_host, peer)
 #define TOPIC_SHARD(at) WEFT_CONTAINER_OF(at, struct topic_shard, endpoint)
 
+/* stall.c: before each poll, and before the bridge handles a host's frame or state. */
+void weft__topic_stall_check(struct weft_topic_bridge *bridge);
+
 static inline bool topic_host_is_up(const struct topic_host *host)
 {
 	return host && host->is_added && !topic_is_away(&host->peer);

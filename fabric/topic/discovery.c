@@ -3,6 +3,7 @@
  * A new session waits to hear what the sessions that were there first subscribe to, and for a bridge that is starting.
  */
 #include "topic/connection.h"
+#include "topic/loss.h"
 #include "topic/recordings_file.h"
 
 #include <poll.h>
@@ -160,6 +161,8 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 		    !weft__topic_snapshot_may_match(connection, stream->topic))
 			continue;
 		warn_of_silence(connection);
+		if (connection->slot == TOPIC_BRIDGE_SLOT)
+			weft__topic_loss_on_unanswered(core, &connection->peer, stream);
 		weft__topic_leave_tail(core, stream, &connection->peer);
 		is_unread = false;
 	}

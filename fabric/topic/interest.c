@@ -16,6 +16,26 @@ struct topic_interest *weft__topic_interest_find(const struct topic_node *patter
 	return NULL;
 }
 
+struct interest_search {
+	const struct topic_peer *peer;
+	bool is_found;
+};
+
+static void search_pattern(struct topic_node *pattern, void *user)
+{
+	struct interest_search *search = user;
+
+	search->is_found |= weft__topic_interest_find(pattern, search->peer) != NULL;
+}
+
+bool weft__topic_peer_wants(struct topic_core *core, const struct topic_peer *peer, const char *topic)
+{
+	struct interest_search search = {.peer = peer};
+
+	weft__topic_index_patterns(&core->index, topic, search_pattern, &search);
+	return search.is_found;
+}
+
 void weft__topic_interest_link(struct topic_core *core, struct topic_interest *interest, struct topic_node *pattern)
 {
 	interest->node = pattern;
@@ -61,6 +81,7 @@ static struct topic_interest *find_or_add(struct topic_core *core, struct topic_
 	}
 	interest->peer = peer;
 	weft__topic_loss_on_pattern(peer, pattern);
+	weft__topic_stall_on_pattern(core, peer, pattern);
 	weft_list_push_back(&peer->interests, &interest->in_peer);
 	weft__topic_interest_link(core, interest, node);
 	return interest;

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/loss.h"
 
-#include <weft_internal/replay_topics.h>
-
 #define ATTEMPTS_MAX 10u                  /* in 200 s. A host of version 0.4.0 or older never acknowledges a notice */
 #define DETECTION_NS UINT64_C(5000000000) /* how long a host may be cut off before it counts as unreachable */
 
@@ -11,14 +9,6 @@ enum loss_kind { LOSS_NOTICE, LOSS_ACK, LOSS_UNRECORDED };
 static uint64_t age_of(const struct topic_core *core, const struct topic_notice *notice)
 {
 	return core->now_ns - notice->until_ns;
-}
-
-/* The key is fixed: all versions must agree on the result. */
-uint64_t weft__topic_loss_filter(const char *pattern)
-{
-	if (*pattern == '*' || *pattern == '>')
-		return TOPIC_LOSS_ANY;
-	return UINT64_C(1) << weft_siphash((const uint64_t[2]){0}, pattern, strcspn(pattern, ".")) % TOPIC_FILTER_BITS;
 }
 
 static uint64_t filter_of(const struct topic_stream *stream)
@@ -60,8 +50,7 @@ static void schedule(struct topic_core *core, struct topic_peer *peer)
 	core->is_interest_due = true; /* so that a poll follows */
 }
 
-/* A host without subscribers is sent nothing, which keeps an idle cluster silent. */
-static void notify_if_interested(struct topic_core *core, struct topic_peer *peer, struct topic_notice notice)
+void weft__topic_loss_queue(struct topic_core *core, struct topic_peer *peer, struct topic_notice notice)
 {
 	merge(core, &peer->loss.notice, notice);
 	peer->loss.number++;
@@ -71,7 +60,7 @@ static void notify_if_interested(struct topic_core *core, struct topic_peer *pee
 
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter)
 {
-	notify_if_interested(core, peer, notice_of(core, age_ns, filter));
+	weft__topic_loss_queue(core, peer, notice_of(core, age_ns, filter));
 	schedule(core, peer);
 }
 
@@ -80,7 +69,7 @@ void weft__topic_loss_widen(struct topic_core *core, struct topic_peer *peer)
 	const struct topic_notice *notice = &peer->loss.notice;
 
 	if (notice->is_set && notice->span_ns != WEFT_NEVER)
-		notify_if_interested(core, peer, notice_of(core, age_of(core, notice), notice->filter));
+		weft__topic_loss_queue(core, peer, notice_of(core, age_of(core, notice), notice->filter));
 }
 
 static void tell_subscriptions(struct topic_core *core, struct topic_notice notice)
@@ -112,7 +101,7 @@ static void forward(struct topic_core *core, const struct topic_peer *from, stru
 {
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (weft__topic_forwards(from->group, TOPIC_PEER(at)->group))
-			notify_if_interested(core, TOPIC_PEER(at), notice);
+			weft__topic_loss_queue(core, TOPIC_PEER(at), notice);
 	merge(core, from->zone == TOPIC_ZONE_HOSTS ? &core->losses.for_sessions : &core->losses.for_hosts, notice);
 	if (from->zone != TOPIC_ZONE_HOSTS) /* a session's own topics are known, and the filter never shrinks */
 		record_activity(core, notice.filter == TOPIC_LOSS_ANY ? 0 : notice.filter, 0);
@@ -139,7 +128,7 @@ void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uin
 
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
-			notify_if_interested(core, TOPIC_PEER(at), notice);
+			weft__topic_loss_queue(core, TOPIC_PEER(at), notice);
 	merge(core, &core->losses.for_hosts, notice);
 	record_activity(core, filter == TOPIC_LOSS_ANY ? 0 : filter, 0); /* that filter never shrinks */
 }
@@ -209,9 +198,10 @@ static uint64_t poll_notice(struct topic_core *core, struct topic_peer *peer)
 
 /* ---- activity reports ---- */
 
-static bool send_activity(struct topic_core *core, struct topic_peer *peer, uint64_t published, uint64_t closed)
+static bool send_activity(struct topic_core *core, struct topic_peer *peer, uint64_t published, uint64_t closed,
+			  uint64_t unmatched)
 {
-	struct weft__encoder out = topic_frame(core, TOPIC_ACTIVITY, 0, 0);
+	struct weft__encoder out = topic_frame(core, TOPIC_ACTIVITY, unmatched, 0);
 
 	weft__encode_uint(&out, published, 8);
 	weft__encode_uint(&out, closed, 8);
@@ -220,13 +210,19 @@ static bool send_activity(struct topic_core *core, struct topic_peer *peer, uint
 
 static void report_activity(struct topic_core *core, struct topic_peer *bridge)
 {
-	uint64_t closed = bridge->loss.is_report_unacked ? 0 : bridge->loss.closed;
+	/* A new unmatched topic does not wait for the acknowledgement, because the session may exit first. */
+	bool is_new = bridge->loss.unmatched & ~bridge->loss.reported_unmatched;
+	uint64_t closed = bridge->loss.is_report_unacked && !is_new ? 0 : bridge->loss.closed;
+	uint64_t unmatched = bridge->loss.unmatched & closed;
 
 	if (topic_is_away(bridge) || (!closed && bridge->loss.published == core->losses.published) ||
-	    !send_activity(core, bridge, core->losses.published, closed))
+	    !send_activity(core, bridge, core->losses.published, closed, unmatched))
 		return;
 	bridge->loss.published = core->losses.published;
 	bridge->loss.closed &= ~closed;
+	bridge->loss.unmatched &= ~unmatched;
+	bridge->loss.reported_unmatched = unmatched |
+					  (bridge->loss.is_report_unacked ? bridge->loss.reported_unmatched : 0);
 	bridge->loss.is_report_unacked |= closed != 0;
 }
 
@@ -235,6 +231,9 @@ static void note_activity(struct topic_core *core, uint64_t closed)
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (topic_is_bridge(TOPIC_PEER(at))) {
 			TOPIC_PEER(at)->loss.closed |= closed;
+			if (topic_is_silent(
+				    TOPIC_PEER(at))) /* the bridge may be done with the stream before the report */
+				TOPIC_PEER(at)->loss.unmatched |= closed;
 			report_activity(core, TOPIC_PEER(at));
 		}
 }
@@ -245,14 +244,6 @@ void weft__topic_loss_on_publish(struct topic_core *core, const struct topic_str
 	note_activity(core, 0);
 }
 
-static bool wants(const struct topic_peer *peer, const char *topic)
-{
-	WEFT_LIST_FOR_EACH(at, &peer->interests)
-		if (weft__topic_matches(WEFT_CONTAINER_OF(at, struct topic_interest, in_peer)->node->name, topic))
-			return true;
-	return false;
-}
-
 /* From the loss of its bridge until the next one is ready, a session does not learn of new subscriptions on other hosts. */
 static void notify_unknown_subscriptions(struct topic_core *core, struct topic_peer *bridge,
 					 const struct topic_stream *stream)
@@ -261,7 +252,8 @@ static void notify_unknown_subscriptions(struct topic_core *core, struct topic_p
 						     core->now_ns < bridge->status.startup_deadline_ns);
 	struct topic_notice notice = notice_of(core, 0, filter_of(stream));
 
-	if (!bridge->loss.suspended_ns || !(topic_is_away(bridge) || is_starting) || wants(bridge, stream->topic))
+	bridge->loss.unmatched |= notice.filter;
+	if (!bridge->loss.suspended_ns || !(topic_is_away(bridge) || is_starting))
 		return;
 	if (!stream->publish.burst && stream->publish.burst_end_ns < bridge->loss.suspended_ns)
 		return; /* those subscriptions are younger than its last message */
@@ -277,13 +269,23 @@ void weft__topic_loss_on_finish(struct topic_core *core, const struct topic_stre
 	if (stream->next <= 1 || !filter_of(stream))
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (topic_is_bridge(TOPIC_PEER(at)))
+		if (topic_is_bridge(TOPIC_PEER(at)) && !weft__topic_peer_wants(core, TOPIC_PEER(at), stream->topic))
 			notify_unknown_subscriptions(core, TOPIC_PEER(at), stream);
 	note_activity(core, filter_of(stream));
 }
 
+void weft__topic_loss_on_unanswered(struct topic_core *core, struct topic_peer *bridge,
+				    const struct topic_stream *stream)
+{
+	uint64_t filter = stream->next > 1 ? filter_of(stream) & ~bridge->loss.reported_unmatched : 0;
+
+	if (filter && send_activity(core, bridge, filter, filter, filter))
+		bridge->loss.reported_unmatched |= filter;
+}
+
 /* The bridge acknowledges with an empty report. It delays that, which limits the rate of reports. */
-bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in)
+bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *peer, uint64_t unmatched,
+				  struct weft__decoder *in)
 {
 	uint64_t published = weft__decode_uint(in, 8), closed = weft__decode_uint(in, 8);
 
@@ -298,6 +300,7 @@ bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *pe
 	if (weft__topic_may_publish_any(core, peer)) {
 		peer->loss.published |= published;
 		record_activity(core, published, closed);
+		weft__topic_stall_on_unmatched(core, unmatched);
 	}
 	if (closed) {
 		peer->loss.report_ack_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
@@ -308,16 +311,28 @@ bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *pe
 	return true;
 }
 
+void weft__topic_loss_on_will(struct topic_core *core, const struct topic_peer *peer, const char *topic)
+{
+	uint64_t filter = weft__topic_loss_filter(topic);
+
+	if (!core->is_bridge || !weft__topic_may_publish_any(core, peer))
+		return;
+	record_activity(core, filter, filter);
+	weft__topic_stall_on_unmatched(core, filter);
+}
+
 void weft__topic_loss_on_remove(struct topic_core *core, const struct topic_peer *peer)
 {
 	if (topic_is_session(peer) && peer->loss.published)
 		record_activity(core, 0, peer->loss.published);
+	if (peer->stall.has_ended)
+		weft__topic_stall_on_unmatched(core, peer->loss.published);
 }
 
 uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
 {
 	if (peer->loss.report_ack_ns && core->now_ns >= peer->loss.report_ack_ns)
-		peer->loss.report_ack_ns = send_activity(core, peer, 0, 0) ? 0 : core->now_ns + TOPIC_HEARTBEAT_NS;
+		peer->loss.report_ack_ns = send_activity(core, peer, 0, 0, 0) ? 0 : core->now_ns + TOPIC_HEARTBEAT_NS;
 	return topic_min(poll_notice(core, peer), peer->loss.report_ack_ns ?: WEFT_NEVER);
 }
 
@@ -348,7 +363,7 @@ static void notify_new_subscriptions(struct topic_core *core, struct topic_peer 
 		if (!closed_ns || age_ns > max_age_ns)
 			continue;
 		notice.span_ns = is_new_host ? WEFT_NEVER : max_age_ns - age_ns;
-		notify_if_interested(core, peer, notice);
+		weft__topic_loss_queue(core, peer, notice);
 	}
 	peer->loss.new_patterns = 0;
 }
@@ -392,6 +407,7 @@ uint64_t weft__topic_loss_unreported_age(const struct topic_core *core, const st
 /* A host that the bridge meets after the grace time may have missed those publishers. */
 void weft__topic_loss_on_restart(struct topic_core *core, uint64_t filter)
 {
+	core->losses.restarted_ns = core->now_ns;
 	record_activity(core, filter, filter);
 	if (filter)
 		core->losses.held_until_ns = topic_min(core->losses.held_until_ns,
@@ -434,11 +450,11 @@ void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer)
 		losses->held_until_ns = topic_min(losses->held_until_ns, topic_after(core->now_ns, core->grace_ns));
 		losses->has_new_session |= peer->origin == TOPIC_CAME_LATER;
 		if (losses->for_sessions.is_set && peer->origin == TOPIC_WAS_FIRST)
-			notify_if_interested(core, peer, losses->for_sessions);
+			weft__topic_loss_queue(core, peer, losses->for_sessions);
 		return;
 	}
 	if (losses->for_hosts.is_set)
-		notify_if_interested(core, peer, losses->for_hosts);
+		weft__topic_loss_queue(core, peer, losses->for_hosts);
 	if (topic_have_publishers_run(core))
 		peer->loss.interest_state = TOPIC_INTEREST_UNKNOWN;
 }
@@ -458,41 +474,4 @@ void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer)
 	/* A host that never acknowledges must not restart the attempts with each change of its interest. */
 	if (peer->loss.is_due ? !peer->loss.attempts : peer->loss.notice.is_set && !weft_list_empty(&peer->interests))
 		schedule(core, peer);
-}
-
-void weft__topic_loss_on_close(struct topic_core *core, const struct topic_reader *reader)
-{
-	const struct topic_stream *stream = reader->stream;
-
-	/* The hosts that have had a stream from a session's bridge notice its loss themselves. */
-	if (reader->peer->state.contact != TOPIC_GONE || (!core->is_bridge && reader->has_answered))
-		return;
-	if (!reader->is_closing && !reader->is_for_primary && !weft__is_replay_topic(stream->topic) &&
-	    (!stream->end || topic_max(reader->acked, reader->start) < stream->end))
-		weft__topic_loss_notify(core, reader->peer, 0, weft__topic_loss_filter(stream->topic));
-}
-
-bool weft__topic_loss_is_reported_by_peer(const struct topic_core *core, const struct topic_stream *stream)
-{
-	if (core->losses.leaves_markers)
-		return false;
-	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (topic_says(TOPIC_PEER(at), TOPIC_STATUS_LOST_BRIDGE) && wants(TOPIC_PEER(at), stream->topic))
-			return true;
-	return false;
-}
-
-/*
- * A publisher that has never met a bridge leaves a marker (unsent.c), unless it dies or its status says that it cannot. Then a
- * subscriber that has lost its bridge reports the messages, since it knows what other hosts want.
- */
-void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stream *stream)
-{
-	if (!core->has_lost_bridge || !stream->upstream || !stream->upstream->loss.lacks_bridge ||
-	    (stream->end && topic_says(stream->upstream, TOPIC_STATUS_MARKERS)) ||
-	    topic_max(stream->next, stream->end) <= 1 || weft__is_replay_topic(stream->topic))
-		return;
-	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (topic_is_bridge(TOPIC_PEER(at)) && wants(TOPIC_PEER(at), stream->topic))
-			weft__topic_loss_notify(core, TOPIC_PEER(at), 0, weft__topic_loss_filter(stream->topic));
 }

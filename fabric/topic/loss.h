@@ -18,6 +18,8 @@
 
 /* Sends the peer a notice as soon as it can be reached. It merges with an older one. */
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter);
+/* The same, but a host without subscribers is sent nothing until it has one, which keeps an idle cluster silent. */
+void weft__topic_loss_queue(struct topic_core *core, struct topic_peer *peer, struct topic_notice notice);
 /* Asks the bridge to create the unrecorded markers of a filter. Returns the transport's error. */
 int weft__topic_loss_send_unrecorded(struct topic_core *core, struct topic_peer *bridge, uint64_t filter);
 /* Tells this session's subscriptions, or the peers that this bridge forwards to, that the peer's messages may be missing. */
@@ -28,7 +30,8 @@ void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uin
 void weft__topic_loss_widen(struct topic_core *core, struct topic_peer *peer);
 bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t number,
 			      struct weft__decoder *in);
-bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder *in);
+bool weft__topic_activity_receive(struct topic_core *core, struct topic_peer *peer, uint64_t unmatched,
+				  struct weft__decoder *in);
 /* Sends the peer's notice if it is due. Returns when to call again. */
 uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer);
 
@@ -51,11 +54,16 @@ void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *pe
 void weft__topic_loss_on_attach(const struct topic_core *core, const struct topic_stream *stream);
 /* A host that is gone has left the member table. has_left: its weftd said that it was stopping. */
 void weft__topic_loss_on_expiry(struct topic_core *core, struct topic_peer *peer, bool has_left);
+/* The session has ended with a last will for the topic. It may never have had a bridge to report its activity to. */
+void weft__topic_loss_on_will(struct topic_core *core, const struct topic_peer *peer, const char *topic);
 /* Before the peer is removed. */
 void weft__topic_loss_on_remove(struct topic_core *core, const struct topic_peer *peer);
 /* Before the first message of a stream that is published here, and before such a stream is freed. */
 void weft__topic_loss_on_publish(struct topic_core *core, const struct topic_stream *stream);
 void weft__topic_loss_on_finish(struct topic_core *core, const struct topic_stream *stream);
+/* Before such a stream is freed, for a bridge that has not answered the session yet. */
+void weft__topic_loss_on_unanswered(struct topic_core *core, struct topic_peer *bridge,
+				    const struct topic_stream *stream);
 /* The session has opened on a host of a cluster whose bridge is down. */
 void weft__topic_loss_on_bridge_down(struct topic_core *core, bool leaves_markers);
 /* The bridge's predecessors have had publishers of the filter's topics. */
@@ -67,11 +75,16 @@ uint64_t weft__topic_loss_unreported_age(const struct topic_core *core, const st
 /* The bridge's predecessor has kept streams for the host since age_ns ago. */
 void weft__topic_loss_on_absent(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns);
 /* Whether another session tells the next bridge of this session's stream, so that it needs no marker. */
-bool weft__topic_loss_is_reported_by_peer(const struct topic_core *core, const struct topic_stream *stream);
+bool weft__topic_loss_is_reported_by_peer(struct topic_core *core, const struct topic_stream *stream);
 /* Before a peer's reader closes. */
 void weft__topic_loss_on_close(struct topic_core *core, const struct topic_reader *reader);
 /* Before a stream loses its upstream. */
 void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stream *stream);
+
+/* stall.c: the peer has announced a pattern that it did not have. */
+void weft__topic_stall_on_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern);
+/* Publishers of the filter's topics have ended, and their session knew of no subscriber on another host. */
+void weft__topic_stall_on_unmatched(struct topic_core *core, uint64_t filter);
 
 static inline struct topic_peer *topic_find_bridge(const struct topic_core *core)
 {

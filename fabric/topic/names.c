@@ -2,7 +2,7 @@
 /*
  * Topics and the patterns that match them.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 static bool is_valid_token(const char *token, size_t len, bool is_pattern)
 {
@@ -58,4 +58,12 @@ bool weft__topic_matches(const char *pattern, const char *topic)
 		pattern += pattern_len + 1;
 		topic += topic_len + 1;
 	}
+}
+
+/* The key is fixed: all versions must agree on the result. */
+uint64_t weft__topic_loss_filter(const char *pattern)
+{
+	if (*pattern == '*' || *pattern == '>')
+		return TOPIC_LOSS_ANY;
+	return UINT64_C(1) << weft_siphash((const uint64_t[2]){0}, pattern, strcspn(pattern, ".")) % TOPIC_FILTER_BITS;
 }

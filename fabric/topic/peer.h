@@ -99,8 +99,19 @@ struct topic_peer_loss {
 
 	/* A session reports closed publishers to its bridge, one report at a time. */
 	uint64_t closed; /* the filter of the next report */
+	/* The closed topics that matched no pattern of the bridge: for the next report, and in the unacknowledged ones. */
+	uint64_t unmatched, reported_unmatched;
 	bool is_report_unacked;
 	uint64_t report_ack_ns; /* when the bridge acknowledges the last one; 0: it has */
+};
+
+/* stall.c: about the bridge's last stall, and the earlier ones after which the host has not been heard. */
+struct topic_peer_stall {
+	uint64_t began_ns;           /* 0: there is none */
+	uint64_t since_ns;           /* the host's older subscriptions were known */
+	uint64_t patterns, notified; /* the filters of the host's new patterns, and of the notices for them */
+	uint64_t pattern_ns;         /* when the last of those patterns arrived */
+	bool has_ended;              /* the session ended during the stall */
 };
 
 /* Part of the transport's own struct, which zeroes it and sets the fields up to origin. */
@@ -129,6 +140,7 @@ struct topic_peer {
 	struct topic_peer_announce announce;
 	struct topic_peer_window window;
 	struct topic_peer_loss loss;
+	struct topic_peer_stall stall;
 };
 
 struct topic_core;
@@ -138,6 +150,9 @@ struct topic_reader;
 void weft__topic_peer_retain(struct topic_core *core, struct topic_peer *peer);
 /* Whether the reader is such a host's, and its stream is not kept for it. */
 bool weft__topic_expired_drops(const struct topic_core *core, const struct topic_reader *reader);
+
+/* interest.c: whether one of the peer's patterns matches the topic. */
+bool weft__topic_peer_wants(struct topic_core *core, const struct topic_peer *peer, const char *topic);
 
 static inline bool topic_is_bridge(const struct topic_peer *peer)
 {

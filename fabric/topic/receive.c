@@ -269,7 +269,7 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 	case TOPIC_LOSS:
 		return weft__topic_loss_receive(core, peer, id, sequence, in);
 	case TOPIC_ACTIVITY:
-		return weft__topic_activity_receive(core, peer, in);
+		return weft__topic_activity_receive(core, peer, id, in);
 	case TOPIC_REFUSED:
 		weft__topic_refusal_receive(core, peer, id);
 		return true;

@@ -173,6 +173,7 @@ static void exchange_with_shards(struct topic_endpoint *endpoint)
 {
 	struct weft_topic_bridge *bridge = endpoint->bridge;
 
+	weft__topic_stall_check(bridge);
 	weft__topic_rings_drain(bridge);
 	if (bridge->is_incomplete == endpoint->core.is_incomplete)
 		return;

@@ -416,11 +416,17 @@ struct topic_losses {
 	bool leaves_markers; /* of a session */
 	/* Of a bridge. */
 	uint64_t held_until_ns; /* the grace time after its first session; WEFT_NEVER: it has had none */
+	uint64_t restarted_ns;  /* the closed_ns of its predecessors' publishers */
 	bool has_new_session;
 	struct topic_notice for_sessions, for_hosts;  /* the newest, for the peers that it has yet to find */
 	uint64_t closed_ns[TOPIC_FILTER_BITS];        /* when a local publisher last ended, for each bit; 0: none has */
 	uint64_t last_closed_ns;                      /* the latest of those */
 	void (*on_activity)(struct topic_core *core); /* after these have changed. May be NULL */
+};
+
+/* stall.c: the last time that a bridge did not run, or zeros. */
+struct topic_stall {
+	uint64_t began_ns, ended_ns;
 };
 
 struct topic_core {
@@ -461,6 +467,7 @@ struct topic_core {
 	struct topic_recordings *recordings; /* NULL: not known yet */
 	struct topic_list_state list;
 	struct topic_losses losses;
+	struct topic_stall stall;
 	uint64_t session_id; /* tells this session from an earlier one on its node */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */

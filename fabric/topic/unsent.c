@@ -204,7 +204,7 @@ bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
 /* A session that has met a bridge knows what other hosts want, and a publisher that has failed needs no report. */
 bool weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream)
 {
-	const struct topic_core *core = &endpoint->core;
+	struct topic_core *core = &endpoint->core;
 
 	if (!core->list.is_saved || stream->next <= 1 || stream->owed || stream->state == TOPIC_STREAM_FAILED ||
 	    topic_is_unconfirmed(stream) || weft__is_replay_topic(stream->topic))

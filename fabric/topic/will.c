@@ -174,8 +174,12 @@ void weft__topic_wills_execute(struct connection *connection)
 	struct topic_core *core = topic_endpoint_core(connection->endpoint);
 
 	for (const struct topic_will *will = connection->wills.first; will; will = will->next) {
-		uint64_t id = topic_decode_header(&(struct weft__decoder){will->offer, will->len_bytes, false}).id;
+		struct weft__decoder in = {will->offer, will->len_bytes, false};
+		uint64_t id = topic_decode_header(&in).id;
+		struct topic_offer offer;
 
+		if (weft__topic_offer_decode(&in, &offer))
+			weft__topic_loss_on_will(core, &connection->peer, offer.topic);
 		if (!weft__topic_stream_find(core, id) && !weft__topic_tombstone_find(core, id))
 			weft__topic_local_receive(connection, will->offer, will->len_bytes);
 	}

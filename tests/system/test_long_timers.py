@@ -70,6 +70,19 @@ def test_a_host_that_returns_catches_up_or_is_told_what_it_missed(rack, minutes)
     assert state != "healthy", "the absent host is forgotten"
 
 
+def test_a_subscription_from_a_stall_of_minutes_is_told_of_a_publisher(rack):
+    """After such a stall, weftd forgets the other members."""
+    voter, mirror = rack.up(2, voters=1, mirrors=1)
+    subscribe(mirror, "news")
+    mirror.member.popen.send_signal(signal.SIGSTOP)
+    time.sleep(10)
+    subscriber = subscribe(voter, "news", "--json")
+    mirror.run("weft", "pub", "news", input="meanwhile\n")
+    sleep_minutes(3)
+    mirror.member.popen.send_signal(signal.SIGCONT)
+    subscriber.expect('"missed"')
+
+
 def test_an_interrupted_leave_stops_blocking_the_others(rack):
     voter, first, second = rack.up(3, voters=1)
     first.member.popen.send_signal(signal.SIGSTOP)

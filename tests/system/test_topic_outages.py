@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Sessions that publish while their weftd is down or hangs."""
+import contextlib
+import fcntl
 import itertools
 import json
 import signal
 import struct
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -16,6 +19,7 @@ from topic_helpers import publish, subscribe
 pytestmark = pytest.mark.full
 
 ENDED_WILLS_MAX = 64
+WATCHED_WILLS_MAX = 512
 NOTICE = {"topic": "t", "publisher": "0" * 16, "sequence": 1, "missed": None}
 # With an argument, the session is on a worker that only its own calls poll.
 PUBLISH_EACH_LINE = r"""
@@ -220,6 +224,29 @@ def test_wills_beyond_the_limit_become_markers(cluster, wills):
     assert_no_report(first, "other", bystander)
 
 
+@pytest.mark.parametrize("count", [WATCHED_WILLS_MAX, WATCHED_WILLS_MAX + 1])
+def test_a_locked_will_is_reported_only_if_weftd_cannot_watch_it(cluster, wills, count):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    subscriber = subscribe(second, "t", "--json")
+    cluster.stop(first)
+    kill_a_publisher(first, "t")
+    will, = wills()
+    with contextlib.ExitStack() as files:
+        for number in range(count):
+            copy = files.enter_context(open(f"{str(will)[:-6]}{number:06}", "wb", buffering=0))
+            copy.write(will.read_bytes())
+            fcntl.lockf(copy, fcntl.LOCK_EX)
+        will.unlink()
+        cluster.start(first)
+        first.await_cluster()
+        if count > WATCHED_WILLS_MAX:
+            eventually(lambda: NOTICE in reports(subscriber), "the notice")
+        else:
+            assert_no_report(first, "t", subscriber)
+        assert len(wills()) == WATCHED_WILLS_MAX
+    eventually(lambda: NOTICE in reports(subscriber) and not wills(), "the execution of the unlocked wills")
+
+
 def test_weftd_reads_a_will_of_version_1_and_ignores_invalid_files(cluster, scratch, wills):
     first, second = cluster.up(2, "--grace", "10m", voters=1)
     subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
@@ -254,3 +281,88 @@ def test_a_will_of_all_ones_does_not_mark_all_topics_as_published(cluster, wills
     cluster.start(first)
     assert eventually(lambda: reports(subscriber), "the notice") == [NOTICE]
     assert not list(first.directory.rglob("had-published-1-" + "f" * 16))
+
+
+@contextlib.contextmanager
+def hang(first, second):
+    first.member.popen.send_signal(signal.SIGSTOP)
+    try:
+        yield lambda: await_states([second], {"h1": "dead", "h2": "alive"})
+    finally:
+        first.member.popen.send_signal(signal.SIGCONT)
+    await_states([first, second], all_alive([first, second]))
+
+
+@pytest.mark.parametrize("is_detected", [True, False], ids=["after-detection", "before-detection"])
+@pytest.mark.parametrize("ending", ["closes", "killed"])
+def test_a_subscription_that_opens_while_the_publishers_weftd_hangs_is_told(cluster, scratch, is_detected, ending):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    local, older = subscribe(first, "t"), subscribe(second, "t.old", "--json")
+    first.run("weft", "pub", "--wait", 1, "t.old", input="known\n")
+    session, publisher = start_session(first, scratch), publish(first, "t")
+    assert publishes(session, "before")
+    publisher.send(1, 1)
+    local.expect("t 1")
+    time.sleep(3)  # so that the earlier publishers cause no notice
+    with hang(first, second) as await_detection:
+        if is_detected:
+            await_detection()
+        subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+        if ending == "closes":
+            assert publishes(session, "meanwhile")
+        else:
+            publisher.send(2, 2)
+            local.expect("t 2")
+            publisher.kill()
+        await_detection()
+    assert eventually(lambda: reports(subscriber), "the notice") == [NOTICE]
+    assert_no_report(first, "other", bystander)
+    assert_no_report(first, "t.old", older)
+
+
+@pytest.mark.parametrize("is_detected", [True, False], ids=["after-detection", "before-detection"])
+def test_a_publisher_that_waits_out_a_hang_is_delivered_or_reported(cluster, scratch, is_detected):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    session = start_session(first, scratch)
+    assert publishes(session, "before")
+    with hang(first, second) as await_detection:
+        if is_detected:
+            await_detection()
+        subscriber, awaited = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+        patient = first.start("sh", "-c", "echo awaited | weft pub --wait 1 other")
+        session.popen.stdin.write(b"meanwhile\n")
+        session.popen.stdin.flush()
+        await_detection()
+    session.expect("meanwhile: ok")
+    eventually(lambda: reports(subscriber) or "meanwhile" in subscriber.stdout, "the message or a notice")
+    assert patient.wait() == 0
+    assert_no_report(first, "other", awaited)
+
+
+@pytest.mark.parametrize("is_detected", [True, False], ids=["after-detection", "before-detection"])
+@pytest.mark.parametrize("ending", ["closes", "killed"])
+def test_a_program_that_starts_and_ends_while_its_weftd_hangs_is_reported(cluster, is_detected, ending):
+    first, second = cluster.up(2, "--grace", "1s", voters=1)
+    subscribe(first, "t")
+    with hang(first, second) as await_detection:
+        if is_detected:
+            await_detection()
+        subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
+        if ending == "closes":
+            first.run("weft", "pub", "t", input="meanwhile\n")
+        else:
+            kill_a_publisher(first, "t")
+        await_detection()
+    eventually(lambda: reports(subscriber), "a report")
+    assert_no_report(first, "other", bystander)
+
+
+def test_a_hang_in_which_no_publisher_ends_causes_no_notice(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    with hang(first, second) as await_detection:
+        subscriber = subscribe(second, "t", "--json")
+        await_detection()
+    first.run("weft", "pub", "--wait", 1, "t", input="known\n")
+    time.sleep(2)  # until weftd counts the subscription as known to all sessions
+    first.run("weft", "pub", "t.unread", input="later\n")
+    assert_no_report(first, "t", subscriber)

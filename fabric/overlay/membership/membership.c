@@ -13,6 +13,7 @@
 #define REPLACEABLE_NS (2 * OVERLAY_SECOND) /* of silence, after which a cluster gives a name to another process */
 #define STALE_NS (OVERLAY_SECOND / 2)       /* for the frames that were queued during a stall */
 #define YIELD_NS (5 * OVERLAY_SECOND)       /* for its owner to notice that its name is in doubt */
+#define STALL_MIN_NS (OVERLAY_SECOND / 2)   /* less than others need to declare this member dead */
 #define STALL_MAX_NS (120 * OVERLAY_SECOND) /* well below the life of a tombstone */
 
 static int add_self(struct weft__membership *m, const struct weft__membership_opts *opts)
@@ -103,9 +104,18 @@ void weft__membership_schedule(struct weft__membership *m, bool is_stale)
 	weft__overlay_wake_at(m->context, m->update_ns);
 }
 
+/* Frames may be handled before the round that is overdue. */
+struct weft__membership_stall weft__membership_last_stall(const struct weft__membership *m)
+{
+	if (!m->joined_ns || now_of(m) < m->round_ns + STALL_MIN_NS)
+		return m->last_stall;
+	return (struct weft__membership_stall){m->round_ns - MIN(m->round_ns, m->interval_ns), now_of(m)};
+}
+
 /* After a long stall the table and the queued frames may name members whose tombstones have expired everywhere else. */
 static void check_stall(struct weft__membership *m)
 {
+	m->last_stall = weft__membership_last_stall(m);
 	if (m->joined_ns && now_of(m) >= m->round_ns + REPLACEABLE_NS) {
 		m->resumed_ns = now_of(m);
 		m->stale_until_ns = now_of(m) + STALE_NS;

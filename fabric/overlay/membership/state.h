@@ -122,6 +122,7 @@ struct weft__membership {
 	uint64_t name_conflict_ns, rival_boot_id;
 	/* After an absence, a successor may have its name. Until the first, it refutes nothing; until the second, no other process. */
 	uint64_t stale_until_ns, yield_until_ns;
+	struct weft__membership_stall last_stall;
 	uint64_t resumed_ns; /* after its last stall */
 	uint64_t joined_ns;  /* when it first learned of another member */
 	bool is_established, is_full, is_unconfirmed;

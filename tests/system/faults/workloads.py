@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Workloads. To add one, derive it from Workload and list it in WORKLOADS."""
+"""Workloads. To add one, derive it from Workload and list it in WORKLOADS.
+A new checker needs bad histories in test_fault_checkers.py."""
 import json
 import os
 import time
