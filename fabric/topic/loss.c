@@ -6,6 +6,8 @@
 
 enum loss_kind { LOSS_NOTICE, LOSS_ACK, LOSS_UNRECORDED };
 
+#define PROBE_NUMBER 0u /* of a notice that is only acknowledged */
+
 static uint64_t age_of(const struct topic_core *core, const struct topic_notice *notice)
 {
 	return core->now_ns - notice->until_ns;
@@ -168,27 +170,37 @@ bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, 
 		return false;
 	if (kind == LOSS_ACK && id == core->session_id && number == peer->loss.number)
 		peer->loss.notice.is_set = peer->loss.is_due = false;
+	if (kind == LOSS_ACK && id == core->session_id && number == PROBE_NUMBER && peer->loss.is_due) {
+		peer->loss.is_probed = true;
+		schedule(core, peer);
+	}
 	if (kind == LOSS_UNRECORDED && peer->zone != TOPIC_ZONE_HOSTS && core->list.on_unrecorded)
 		core->list.on_unrecorded(core, number);
 	if (kind != LOSS_NOTICE || core->data_worker)
 		return true;
-	if (peer->loss.received != id + number)
+	if (number != PROBE_NUMBER && peer->loss.received != id + number) {
 		report(core, peer, notice);
-	peer->loss.received = id + number;
+		peer->loss.received = id + number;
+	}
 	if (peer->zone == TOPIC_ZONE_HOSTS)
 		(void)send_loss(core, peer, LOSS_ACK, id, number); /* or the notice comes again */
 	return true;
 }
 
+/* A notice does not age in transit, so a wait for a new link would shift its span past the oldest subscriptions. A probe waits instead. */
 static uint64_t poll_notice(struct topic_core *core, struct topic_peer *peer)
 {
+	bool needs_probe = peer->zone == TOPIC_ZONE_HOSTS && peer->loss.notice.span_ns != WEFT_NEVER &&
+			   !peer->loss.is_probed;
 	bool is_sent;
 
+	peer->loss.is_probed = false;
 	if (!peer->loss.is_due || topic_is_away(peer))
 		return WEFT_NEVER;
 	if (core->now_ns < peer->loss.retry_ns)
 		return peer->loss.retry_ns;
-	is_sent = send_loss(core, peer, LOSS_NOTICE, core->session_id, peer->loss.number) == 0;
+	is_sent = send_loss(core, peer, LOSS_NOTICE, core->session_id,
+			    needs_probe ? PROBE_NUMBER : peer->loss.number) == 0;
 	peer->loss.retry_ns = core->now_ns + (TOPIC_HEARTBEAT_NS << peer->loss.attempts);
 	/* A session's socket loses nothing. */
 	if (is_sent && (peer->zone != TOPIC_ZONE_HOSTS || ++peer->loss.attempts > ATTEMPTS_MAX))

@@ -85,6 +85,7 @@ struct topic_peer_loss {
 	struct topic_notice notice;
 	bool is_due; /* it is sent until it is acknowledged. A notice that is not due waits for the peer's first interest */
 	bool lacks_bridge; /* it is a session that came while ours had lost its bridge */
+	bool is_probed;    /* the host has just acknowledged a probe */
 	unsigned int attempts;
 	uint64_t number, retry_ns;
 	uint64_t received; /* identifies its own last notice, which it may repeat */
