@@ -73,7 +73,7 @@ void weft__membership_each_link_state_peer(const struct weft__membership *member
 uint64_t weft__membership_round_ns(const struct weft__membership *membership);
 /* Whether local health is poor. Silence then says little about a peer, and trying other peers would only add to the load. */
 bool weft__membership_is_overloaded(const struct weft__membership *membership);
-/* The last time that this member did not run for more than half a second, or zeros. It may have begun up to a round later. */
+/* The last stall that made a round at least half a second late, or zeros. It may have begun up to a round later. */
 struct weft__membership_stall {
 	uint64_t began_ns, ended_ns;
 };

@@ -53,7 +53,7 @@ static void set_time(const char *path, uint64_t time_ns)
 
 /* ---- whose interest is outdated ---- */
 
-/* A host that is connected gets its notices at once, so they need not be saved. */
+/* A host that is connected gets its notices at once, so only those that wait for a probe are saved. */
 void weft__topic_interest_save(struct topic_host *host)
 {
 	const struct topic_core *core = &host->table->endpoint->core;
@@ -66,7 +66,8 @@ void weft__topic_interest_save(struct topic_host *host)
 	if (!core->losses.on_activity || !core->losses.published || host->marker == TOPIC_MARKER_UNKNOWN ||
 	    peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN)
 		return;
-	if (!is_in_touch || (peer->loss.is_due && host->saved_interest == TOPIC_SAVED_OUTDATED))
+	if (!is_in_touch || (peer->loss.is_due &&
+			     (host->saved_interest == TOPIC_SAVED_OUTDATED || peer->loss.notice.span_ns != WEFT_NEVER)))
 		age_ns = topic_min(weft__topic_loss_unreported_age(core, peer), INT64_MAX);
 	if (age_ns ? host->saved_interest == TOPIC_SAVED_OUTDATED && age_ns <= core->now_ns - host->outdated_ns
 		   : host->saved_interest == lossless)

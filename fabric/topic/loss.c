@@ -6,7 +6,7 @@
 
 enum loss_kind { LOSS_NOTICE, LOSS_ACK, LOSS_UNRECORDED };
 
-#define PROBE_NUMBER 0u /* of a notice that is only acknowledged */
+#define PROBE_NUMBER 0u /* a notice with this number is acknowledged, but not reported */
 
 static uint64_t age_of(const struct topic_core *core, const struct topic_notice *notice)
 {
@@ -187,11 +187,14 @@ bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, 
 	return true;
 }
 
-/* A notice does not age in transit, so a wait for a new link would shift its span past the oldest subscriptions. A probe waits instead. */
+/*
+ * A notice does not age in transit, so a wait for a new link would shift its span past the oldest subscriptions. Such a notice is sent
+ * only after the host has acknowledged a probe, or as the last attempt.
+ */
 static uint64_t poll_notice(struct topic_core *core, struct topic_peer *peer)
 {
 	bool needs_probe = peer->zone == TOPIC_ZONE_HOSTS && peer->loss.notice.span_ns != WEFT_NEVER &&
-			   !peer->loss.is_probed;
+			   !peer->loss.is_probed && peer->loss.attempts < ATTEMPTS_MAX;
 	bool is_sent;
 
 	peer->loss.is_probed = false;

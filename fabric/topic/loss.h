@@ -83,7 +83,7 @@ void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stre
 
 /* stall.c: the peer has announced a pattern that it did not have. */
 void weft__topic_stall_on_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern);
-/* Publishers of the filter's topics have ended, and their session knew of no subscriber on another host. */
+/* Publishers of the filter's topics have ended, and may have had unknown subscribers on other hosts. */
 void weft__topic_stall_on_unmatched(struct topic_core *core, uint64_t filter);
 
 static inline struct topic_peer *topic_find_bridge(const struct topic_core *core)

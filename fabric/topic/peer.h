@@ -100,7 +100,7 @@ struct topic_peer_loss {
 
 	/* A session reports closed publishers to its bridge, one report at a time. */
 	uint64_t closed; /* the filter of the next report */
-	/* The closed topics that matched no pattern of the bridge: for the next report, and in the unacknowledged ones. */
+	/* The closed topics that may have had unknown subscribers: for the next report, and in the unacknowledged ones. */
 	uint64_t unmatched, reported_unmatched;
 	bool is_report_unacked;
 	uint64_t report_ack_ns; /* when the bridge acknowledges the last one; 0: it has */
@@ -109,7 +109,7 @@ struct topic_peer_loss {
 /* stall.c: about the bridge's last stall, and the earlier ones after which the host has not been heard. */
 struct topic_peer_stall {
 	uint64_t began_ns;           /* 0: there is none */
-	uint64_t since_ns;           /* the host's older subscriptions were known */
+	uint64_t since_ns;           /* subscriptions older than this were known */
 	uint64_t patterns, notified; /* the filters of the host's new patterns, and of the notices for them */
 	uint64_t pattern_ns;         /* when the last of those patterns arrived */
 	bool has_ended;              /* the session ended during the stall */

@@ -15,6 +15,7 @@ static void note_stall(struct topic_peer *host, struct weft__membership_stall st
 {
 	bool is_unheard = stall.began_ns < previous_end_ns + RECONNECT_NS && host->loss.current_ns < previous_end_ns;
 
+	host->stall.notified = 0;
 	if (!is_unheard || !host->stall.began_ns)
 		host->stall = (struct topic_peer_stall){.began_ns = stall.began_ns,
 							.since_ns = topic_max(host->loss.current_ns,
@@ -64,7 +65,7 @@ void weft__topic_stall_on_pattern(struct topic_core *core, struct topic_peer *pe
 	notify(core, peer, filter & closed);
 }
 
-/* A publisher that ends well after a pattern has arrived has known it. */
+/* A publisher that ends well after a pattern has arrived already knew of the pattern. */
 void weft__topic_stall_on_unmatched(struct topic_core *core, uint64_t filter)
 {
 	WEFT_LIST_FOR_EACH(at, &core->peers)
