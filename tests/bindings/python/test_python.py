@@ -425,6 +425,13 @@ def test_messages_sent_right_before_exit_arrive(python):
         assert (sender.wait(), sender.stderr) == (0, "")
 
 
+def test_a_signal_that_interrupts_no_system_call_ends_a_wait(python):
+    process = python("import _thread, signal, threading, weft\n"
+                     "signal.signal(signal.SIGINT, signal.default_int_handler)\nc = weft.Node().channel('c')\n"
+                     "threading.Timer(0.2, _thread.interrupt_main).start()\nc.receive()")
+    assert process.wait() == -signal.SIGINT and "KeyboardInterrupt" in process.stderr
+
+
 def test_ctrl_c_ends_a_wait_while_daemon_threads_wait_too(python):
     process = python("import signal, threading, weft\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
                      "c = weft.Node().channel('c')\nthreading.Thread(target=c.receive, daemon=True).start()\n"

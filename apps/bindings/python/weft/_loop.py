@@ -40,6 +40,7 @@ SHORT_TIMEOUT_S = 0.004  # a caller with so little time does not wait in the wor
 STALL_S = 2
 TASK_SLICE_S = 0.001  # how long a task that always finds a message may keep its event loop
 LOCK_CHECK_S = 0.05  # how often a caller that waits for the lock checks whether to give up
+SIGNAL_CHECK_S = 0.5  # a signal that comes just before a wait, or to another thread, does not interrupt it
 
 _inside: set[int] = set()  # threads that hold the lock of a loop
 loops: set["Loop"] = set()  # whose nodes hold their names
@@ -256,7 +257,7 @@ class Loop:
             while (result := self.call(self._step, operation, turn_ns, wake, keys, end=end)) is _WAITING:
                 check_threads("node")
                 turn_ns = 0
-                while not alarm.acquire(timeout=_remaining(operation, end, timeout)):
+                while not alarm.acquire(timeout=min(_remaining(operation, end, timeout), SIGNAL_CHECK_S)):
                     pass
             return result
         except BaseException:
