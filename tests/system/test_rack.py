@@ -21,15 +21,16 @@ POWER_CUTS, ABSENCES = (int(os.environ.get(name, 1)) for name in ("POWER_CUTS", 
 
 
 class Service(Application):
-    """Six of the hosts serve one name, and six others call it."""
+    """Six of the hosts serve one name, and six call it. With fewer than twelve hosts, some do both."""
     name = "render"
 
     def start(self, directory):
-        program, hosts = directory / "render", random.Random(SEED).sample(self.hosts, 12)
+        program, hosts = directory / "render", random.Random(SEED).sample(self.hosts, min(12, len(self.hosts)))
         compile_c(SOURCE / "apps/examples/applications/render.c", program, "-O2")
         for server in [self.spawn(host, program, "serve", 1) for host in hosts[:6]]:
             server.expect("ready")
-        self.users = [self.spawn(host, program, "call", self.load.pause_ms, self.load.timeout_ms) for host in hosts[6:]]
+        self.users = [self.spawn(host, program, "call", self.load.pause_ms, self.load.timeout_ms)
+                      for host in hosts[-6:]]
         await_operations(self.users, 1)
 
     def tokens(self):
