@@ -432,6 +432,25 @@ def test_a_signal_that_interrupts_no_system_call_ends_a_wait(python):
     assert process.wait() == -signal.SIGINT and "KeyboardInterrupt" in process.stderr
 
 
+@pytest.mark.parametrize("end", ["node.close()", "sys.exit()"])
+def test_a_signal_that_interrupts_no_system_call_ends_the_wait_for_delivery(python, end):
+    python("import signal, weft\ns = weft.Node().subscribe('unread')\nprint('ready')\nsignal.pause()").expect("ready")
+    process = python(f"""import _thread, os, signal, sys, threading, weft
+os.environ["WEFT_LINGER"] = "1h"
+signal.signal(signal.SIGINT, lambda *_: os._exit(42))
+node = weft.Node()
+publisher = node.publisher("unread")
+publisher.wait_for_subscribers()
+publisher.publish(b"x")
+weft._node.STALL_S = 0.1
+timer = threading.Timer(0.4, _thread.interrupt_main)
+timer.daemon = True
+timer.start()
+{end}
+""")
+    assert process.wait() == 42
+
+
 def test_ctrl_c_ends_a_wait_while_daemon_threads_wait_too(python):
     process = python("import signal, threading, weft\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
                      "c = weft.Node().channel('c')\nthreading.Thread(target=c.receive, daemon=True).start()\n"
@@ -849,6 +868,20 @@ assert (total[0], job.allgather(word)) == (3, b"1x")
     subprocess.run(["weft", "run", "-n", "2", sys.executable, "-c", code], env=ENV, check=True, **WAIT)
     with weft.Job() as job, pytest.raises(TypeError):
         job.allreduce(array.array("b", [1]))
+
+
+@pytest.mark.parametrize("before, call", [("pass", "weft.Job()"), ("job = weft.Job()", "job.barrier()"),
+                                          ("job = weft.Job()", "job.close()")])
+def test_a_signal_that_interrupts_no_system_call_ends_the_wait_for_a_rank(before, call):
+    code = f"""import _thread, os, signal, threading, weft
+signal.signal(signal.SIGINT, lambda *_: os._exit(42))
+{before}
+if os.environ["PMI_RANK"] == "1":
+    signal.pause()
+threading.Timer(0.2, _thread.interrupt_main).start()
+{call}
+"""
+    assert subprocess.run(["weft", "run", "-n", "2", sys.executable, "-c", code], env=ENV, **WAIT).returncode == 42
 
 
 def test_the_first_program_of_the_manual(python):

@@ -26,6 +26,7 @@ new_simple_queue: Any = importlib.import_module("_queue").SimpleQueue  # gevent 
 Buffer = Any  # any contiguous object with the buffer protocol, which has no type before Python 3.12
 NEVER = 2**64 - 1
 LINGER_S = 30  # the longest wait for a stalled process at exit
+SIGNAL_CHECK_S = 0.5  # a signal that comes just before a wait, or to another thread, does not interrupt it
 NULL = ffi.NULL
 AGAIN: int = -lib.WEFT_EAGAIN
 

@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 from ._base import (NULL, Buffer, at_exit, check, check_threads, choice, close_at_exit, closed, ffi, forked, lib,
                     new_simple_queue)
-from ._threaded import Threaded, awaitable, blocking
+from ._threaded import Threaded, awaitable, blocking, result_of
 
 _ANY_RANK = 2**32 - 1
 _TYPES = {("i", 4): lib.WEFT_JOB_INT32, ("I", 4): lib.WEFT_JOB_UINT32, ("l", 8): lib.WEFT_JOB_INT64,
@@ -33,7 +33,7 @@ class Job(Threaded):
         self._lock = threading.RLock()
         threading.Thread(target=self._serve, name="weft-job", daemon=True).start()
         try:
-            self._submit(lambda: check(lib.weft_job_open(NULL, self._pointer))).result()
+            result_of(self._submit(lambda: check(lib.weft_job_open(NULL, self._pointer))))
         except BaseException:
             self._abandon()
             raise
@@ -80,7 +80,7 @@ class Job(Threaded):
                 return
             done = self._submit(lambda: check(lib.weft_job_close(self._pointer)))
             self._abandon()
-        done.result()
+        result_of(done)
 
     def _call(self, function: Any, *arguments: Any) -> None:
         self._busy = True

@@ -22,8 +22,9 @@ from collections.abc import Callable, Coroutine, Generator
 from queue import Empty, SimpleQueue
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from ._base import (LINGER_S, NEVER, Error, FastPath, Resource, Timeout, address_of, check_threads, close_at_exit,
-                    closed, deadline, decode, encode, error, ffi, forked, lib, new_simple_queue, read_only, view)
+from ._base import (LINGER_S, NEVER, SIGNAL_CHECK_S, Error, FastPath, Resource, Timeout, address_of, check_threads,
+                    close_at_exit, closed, deadline, decode, encode, error, ffi, forked, lib, new_simple_queue,
+                    read_only, view)
 from ._views import CHECK_S, Views
 
 T = TypeVar("T")
@@ -40,7 +41,6 @@ SHORT_TIMEOUT_S = 0.004  # a caller with so little time does not wait in the wor
 STALL_S = 2
 TASK_SLICE_S = 0.001  # how long a task that always finds a message may keep its event loop
 LOCK_CHECK_S = 0.05  # how often a caller that waits for the lock checks whether to give up
-SIGNAL_CHECK_S = 0.5  # a signal that comes just before a wait, or to another thread, does not interrupt it
 
 _inside: set[int] = set()  # threads that hold the lock of a loop
 loops: set["Loop"] = set()  # whose nodes hold their names
@@ -301,6 +301,8 @@ class Loop:
         """Whether all that was sent is delivered. Does not wait if the background thread cannot get there."""
         if self.forked or threading.get_ident() in _inside or sys.is_finalizing():
             return self._closed.is_set()
+        while timeout is None and not self._closed.wait(SIGNAL_CHECK_S):
+            pass
         return self._closed.wait(timeout)
 
     def evict(self) -> None:
@@ -408,7 +410,7 @@ def _close_loops() -> None:
 
     def finishes(loop: Loop) -> bool:
         while (left := max(start, loop.progress_time) + linger - time.monotonic()) > 0:
-            if loop.wait_closed(min(left, 3600)):
+            if loop.wait_closed(min(left, SIGNAL_CHECK_S)):
                 break
         return loop.wait_closed(0)
 

@@ -2,11 +2,12 @@
 """Runs C calls that cannot be interrupted on another thread, so that Ctrl-C and asyncio work meanwhile."""
 import asyncio
 import functools
+import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from ._base import Resource
+from ._base import SIGNAL_CHECK_S, Resource
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -36,10 +37,23 @@ class Threaded(Resource):
         return future
 
 
+def result_of(future: Future[T]) -> T:
+    """Waits on a lock, because the TimeoutError of Future.result looks like one that a signal handler raises."""
+    done = threading.Lock()
+    done.acquire()
+    future.add_done_callback(lambda _: done.release())
+    try:
+        while not done.acquire(timeout=SIGNAL_CHECK_S):
+            pass
+        return future.result()
+    finally:
+        del future  # a saved traceback must not keep a late result alive
+
+
 def blocking(method: Callable[Concatenate[R, P], T]) -> Callable[Concatenate[R, P], T]:
     @functools.wraps(method)
     def run(self: R, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return self._submit(lambda: method(self, *args, **kwargs)).result()
+        return result_of(self._submit(lambda: method(self, *args, **kwargs)))
     return run
 
 
