@@ -98,22 +98,35 @@ static bool owes_something(struct wfi_ep *ep)
 	return false;
 }
 
-void wfi_node_close(struct wfi_ep *ep)
+/* Returns whether all that the application takes for sent has arrived. */
+static bool flush_before_close(struct wfi_ep *ep)
 {
 	uint64_t deadline_ns = weft_worker_renew_now(ep->worker) + WMPI_TIMEOUT_NS;
+	bool has_lost = false;
 
+	for (;;) {
+		struct weft_flush_result result;
+		int rc = weft_flush(ep->worker, 0, &result, sizeof result);
+		bool is_pending = result.pending_bytes || owes_something(ep);
+
+		has_lost |= result.lost_bytes && rc != -WEFT_ECLOSED;
+		/* A finished rank's last acknowledgement may be dropped, and one that misses data reports that itself. */
+		if (!is_pending || weft_worker_renew_now(ep->worker) >= deadline_ns)
+			return ep->is_mpi ? !owes_something(ep) : !is_pending && !has_lost;
+		weft_worker_turn(ep->worker, weft_worker_now(ep->worker) + SECOND / 10000);
+		wfi_transmit_backlog(ep);
+		/* The peer may be, or be waiting for, another endpoint of the domain, which nobody else can poll now. */
+		wfi_progress(ep->domain);
+	}
+}
+
+void wfi_node_close(struct wfi_ep *ep)
+{
 	ep->closing = true;
 	if (ep->deferred_loss.peer_id)
 		weft_timer_cancel(ep->worker, &ep->deferred_loss.timer);
 	weft_list_remove(&ep->in_domain);
-	/* The peer may be, or be waiting for, another endpoint of the domain, which nobody else can poll during this call. */
-	while ((owes_something(ep) || weft_flush(ep->worker, 0, NULL, 0) == -WEFT_ETIMEDOUT) &&
-	       weft_worker_renew_now(ep->worker) < deadline_ns) {
-		weft_worker_turn(ep->worker, weft_worker_now(ep->worker) + SECOND / 10000);
-		wfi_transmit_backlog(ep);
-		wfi_progress(ep->domain);
-	}
-	if (owes_something(ep))
+	if (!flush_before_close(ep))
 		WFI_WARN("closing with injected data or acknowledgements unsent: a peer has stopped receiving");
 	if (ep->enabled && wfi_param_bool("stats", false))
 		print_stats(ep);

@@ -200,6 +200,15 @@ def test_injected_messages_arrive_although_their_sender_exits_at_once(host):
     assert host.run(program, env={**settings(host, "--iface=lo"), "FI_WEFT_SHM": "0"}).stdout == "received 40\n"
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("peer_timeout", ["5s", "600s"], ids=["lost", "deadline"])
+def test_close_warns_of_injected_messages_that_a_stopped_peer_has_not_acknowledged(host, peer_timeout):
+    program = compile_c(SOURCE / "tests/system/programs/fi_inject.c", host.directory / "fi_inject", "-lfabric")
+    process = host.start(program, "close", env={**settings(host, "--iface=lo"), "FI_WEFT_SHM": "0",
+                                                "WEFT_PEER_TIMEOUT": peer_timeout})
+    assert process.popen.wait(180) == 0 and "closing with injected data" in process.stderr
+
+
 def test_mpi_env_creates_one_private_key(host):
     key = host.directory / "weft/mpi.key"
     assert "WEFT_KEY_FILE" not in mpi_env(host, "--security=none").stdout and not key.exists()

@@ -1,12 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * A child injects a burst of messages and calls _exit. Its parent prints how many it has received.
+ * With "close", the child stops itself after one message, and the parent injects all that it can and closes its endpoint.
  */
 #include <rdma/fi_cm.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #define BURST 40
@@ -48,7 +51,22 @@ static _Noreturn void inject_and_exit(void)
 	_exit(0);
 }
 
-int main(void)
+static int close_with_stopped_peer(pid_t child)
+{
+	struct fi_cq_entry entry;
+
+	if (!child)
+		return fi_recv(ep, NULL, 0, NULL, FI_ADDR_UNSPEC, NULL) || fi_cq_sread(cq, &entry, 1, NULL, -1) != 1 ||
+		       raise(SIGSTOP);
+	while (fi_inject(ep, NULL, 0, 0) == -FI_EAGAIN)
+		fi_cq_sread(cq, &entry, 1, NULL, 1);
+	waitpid(child, NULL, WUNTRACED);
+	while (fi_inject(ep, NULL, 0, 0) == 0)
+		continue;
+	return fi_close(&ep->fid) || kill(child, SIGKILL);
+}
+
+int main(int argc, char **argv)
 {
 	struct fi_cq_entry entry;
 	int fds[2], count = 0;
@@ -57,6 +75,8 @@ int main(void)
 	if (socketpair(AF_UNIX, SOCK_SEQPACKET, 0, fds) < 0 || (child = fork()) < 0)
 		return 2;
 	open_endpoint(fds[!child]);
+	if (argc > 1 && strcmp(argv[1], "close") == 0)
+		return close_with_stopped_peer(child);
 	if (!child)
 		inject_and_exit();
 	while (count < BURST && fi_recv(ep, NULL, 0, NULL, FI_ADDR_UNSPEC, NULL) == 0 &&
