@@ -177,8 +177,14 @@ class Nemesis:
     def cpu_hogs(self, host: Host) -> Iterator[None]:
         """Brief, because other tests share the machine."""
         if IS_VIRTUAL:
-            with starved([host], 0.05):
+            # A rolling restart waits for a healthy cluster, which it is not while this host's recorder is behind.
+            with contextlib.ExitStack() as starvation:
+                starvation.enter_context(starved([host], 0.05))
+                limit = threading.Timer(PATIENCE, starvation.close)
+                limit.start()
                 yield
+                limit.cancel()
+                limit.join()
             return
         hogs = [host.start("timeout", 2, "sh", "-c", "while :; do :; done") for _ in os.sched_getaffinity(0)]
         yield
