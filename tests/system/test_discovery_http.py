@@ -2,6 +2,7 @@
 """Discovery through Consul and Kubernetes, against the answers that real_discovery.py has recorded."""
 import json
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -121,6 +122,17 @@ def test_each_failure_of_kubernetes_is_explained_and_the_next_source_is_used(hos
     asked = api_server.stdout.count("/busy/")
     eventually(lambda: member.stderr.count("has asked for a pause") > 1)
     assert api_server.stdout.count("/busy/") == asked and "/untrusted/" not in api_server.stdout
+
+
+@pytest.mark.virtual
+def test_retry_after_pauses_a_source_for_at_most_a_minute(host, api_server):
+    reply(host, {"status": 429, "body": "Too many requests", "headers": {"Retry-After": "600"}})
+    start_member(host, 2, SLICES_SOURCE)
+    api_server.expect("GET")
+    time.sleep(55)
+    assert api_server.stdout.count("GET") == 1
+    time.sleep(55)
+    assert api_server.stdout.count("GET") == 2
 
 
 def test_without_a_usable_libcurl_only_the_sources_that_need_it_fail(host, scratch):

@@ -118,18 +118,21 @@ def test_a_dead_service_and_a_finished_measurement_are_forgotten(rack):
     assert not is_service_listed()
 
 
-def test_weftd_kills_a_measurement_agent_that_outlives_its_lifetime(rack):
+@pytest.mark.parametrize("test, lifetime_s", [(("lat", "--duration", "5s"), 130), (("soak",), 3720)],
+                         ids=["lat", "soak"])
+def test_weftd_kills_a_measurement_agent_that_outlives_its_lifetime(rack, test, lifetime_s):
+    """The lifetime is two minutes and twice the duration, or two minutes and an hour."""
     def agents():
         files = Path(f"/proc/{second.member.pid}/task").glob("*/children")
         return [int(pid) for file in files for pid in file.read_text().split()]
 
     first, second = rack.up(2, voters=1)
-    client = first.start("weft", "perf", "lat", "--to", second.name, "--duration", "5s")
+    client = first.start("weft", "perf", *test, "--to", second.name)
     agent, = eventually(agents)
     eventually(lambda: "perf\0agent" in Path(f"/proc/{agent}/cmdline").read_text())
     os.kill(agent, signal.SIGSTOP)  # so that its own alarm cannot end it
     client.kill()
-    time.sleep(120)  # the lifetime is two minutes and twice the duration
+    time.sleep(lifetime_s - 10)
     assert agents() == [agent]
     time.sleep(25)
     assert not agents()

@@ -59,6 +59,15 @@ def test_a_flush_does_not_cut_retry_after_short(host, export):
     assert second["time"] >= first["time"] + 2
 
 
+@pytest.mark.virtual
+def test_retry_after_pauses_the_export_for_at_most_five_minutes(host, program):
+    server = collector.start(host, [429, {}, {"Retry-After": "86400"}], 200)
+    process = host.start(program("spans"), "flush", 1, "work", env={**ENV, "OTEL_BSP_EXPORT_TIMEOUT": "600000"})
+    assert process.popen.wait(310) == 0 and len(spans_of(server.stdout)) == 1
+    first, second = collector.requests(host)
+    assert second["time"] >= first["time"] + 300
+
+
 def test_the_variables_choose_the_endpoint(host, export):
     collector.start(host, 200)
     for env in ({f"{OTLP}ENDPOINT": f"{BASE}/base/"}, {f"{OTLP}TRACES_ENDPOINT": BASE},

@@ -242,13 +242,36 @@ static void stopped(void)
 	EXPECT(weft_job_close(&pair) == 0);
 }
 
+/* Rank 0 closes a group, although rank 2 is stopped and has not acknowledged its last message. */
+static void unacknowledged(void)
+{
+	struct weft_job *group = open_group(job, everyone, 3);
+	pid_t pid = getpid();
+
+	EXPECT(weft_job_broadcast(group, 2, &pid, sizeof pid) == 0 && weft_job_barrier(group) == 0);
+	if (rank == 0) {
+		sleep(1);
+		EXPECT(kill(pid, SIGSTOP) == 0);
+		sleep(1);
+		EXPECT(weft_job_send(group, 2, 0, &pid, sizeof pid) == 0);
+		dprintf(STDOUT_FILENO, "closing\n");
+	}
+	if (rank == 2)
+		EXPECT(weft_job_recv(group, 0, 0, &pid, sizeof pid, NULL) == 0 && pid == getpid());
+	EXPECT(weft_job_close(&group) == 0);
+	if (rank == 0)
+		EXPECT(kill(pid, SIGCONT) == 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct {
 		const char *name;
 		void (*run)(void);
-	} scenarios[] = {{"threads", threads},   {"bystander", bystander}, {"many", many},      {"refusals", refusals},
-			 {"failures", failures}, {"abandoned", abandoned}, {"stopped", stopped}};
+	} scenarios[] = {{"threads", threads},   {"bystander", bystander},
+			 {"many", many},         {"refusals", refusals},
+			 {"failures", failures}, {"abandoned", abandoned},
+			 {"stopped", stopped},   {"unacknowledged", unacknowledged}};
 	struct weft_node_opts node;
 	const struct weft_job_opts opts = {.size = sizeof opts,
 					   .node = &node,

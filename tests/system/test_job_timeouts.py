@@ -1,0 +1,39 @@
+# SPDX-License-Identifier: Apache-2.0
+"""MPI ranks and groups wait 75 s for a silent peer."""
+import time
+
+import pytest
+
+from job_helpers import outputs, start_step
+from mpi_helpers import mpirun, scenes_fixture, settings  # noqa: F401
+
+pytestmark = pytest.mark.virtual
+
+
+def status_after_the_timeout(process):
+    time.sleep(70)
+    assert process.popen.poll() is None
+    return process.popen.wait(20)
+
+
+@pytest.mark.parametrize("options", [[], ["--provider"]], ids=["components", "provider"])
+def test_an_mpi_job_fails_if_its_network_stays_down(network, scenes, options):
+    """TCP still passes, so that the launcher notices nothing."""
+    a, b = network.host(), network.host()
+    launcher = a.start(*mpirun([a, b], scenes, 1, "ready", "await-go", "compute=600", 1 << 20),
+                       env=settings(a, *options))
+    launcher.expect("ready\nready")
+    for host in a, b:
+        host.run("nft", "table ip cut { chain in { type filter hook input priority 0; ip protocol udp drop; }; }")
+    (network.directory / "go").touch()
+    assert status_after_the_timeout(launcher) != 0 and "done" not in launcher.stdout
+
+
+def test_a_group_closes_although_a_rank_is_stopped_and_its_last_message_arrives(network, program):
+    """The peer timeout is long, so that only the deadline of the call can end its wait."""
+    a, b = network.host(), network.host()
+    ranks = start_step([a, a, b], program("job_groups", "-lweft-job", "-pthread"), "unacknowledged",
+                       env={"SKIP_FINAL_BARRIER": "1", "WEFT_PEER_TIMEOUT": "600s"})
+    ranks[0].expect("closing")
+    assert status_after_the_timeout(ranks[0]) == 0
+    assert outputs(ranks) == ["closing\nok\n", "ok\n", "ok\n"]
