@@ -34,7 +34,7 @@ foreach(program raft_sim raft_sim_mistaken)
   target_link_options(${program} PRIVATE LINKER:--wrap=weft_assert_failed)
 endforeach()
 
-add_test(NAME raft_sim_few COMMAND raft_sim --members 0 --seed 100000 --seeds 30)
+add_test(NAME raft_sim_few COMMAND raft_sim --members 0 --seeds 30)
 add_test(NAME raft_sim_five COMMAND raft_sim --seeds 200)
 add_test(NAME raft_sim_any COMMAND raft_sim --members 0 --seeds 200)
 add_test(NAME raft_sim_five_full COMMAND raft_sim --seeds 800)

@@ -10,7 +10,7 @@ from cache_helpers import MIB, PATIENT, unprivileged_weft
 from cluster import Cluster, ask
 from harness import Host, eventually
 
-SEED = int(os.environ.get("WEFT_TEST_SEED", "1"), 0)
+SEED = int(os.environ.get("WEFT_TEST_SEED") or "1", 0)
 SIZES = 100, 70_000, 2 * MIB, 3 * MIB + 1, 5 * MIB
 PINS_MAX = 4  # so that they fit on one disk
 STEPS = "put", "put", "get", "remove", "kill", "power_loss", "fill_disk", "damage"

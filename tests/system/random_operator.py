@@ -10,7 +10,7 @@ from harness import Host, LargeNetwork, Process, eventually
 from repair_helpers import advice, await_healthy, await_pins_reported, damage, pin, readdress, weft, wipe
 from topic_helpers import numbers
 
-SEED = int(os.environ.get("WEFT_TEST_SEED", "1"), 0)
+SEED = int(os.environ.get("WEFT_TEST_SEED") or "1", 0)
 STEPS = "join", "leave", "wipe", "damage", "reimage", "readdress", "upgrade", "power_cut", "lose_majority"
 RECORD = "weft", "topics", "record", "orders", "--name", "orders", "--copies", 2, "--dir"
 # All hosts share the working directory, so flock(1) sees a second holder of the cluster's lock.

@@ -32,7 +32,7 @@ def kept_logs(scratch):
 
 
 def check_guarantees(cluster, program, count, seconds, workers):
-    seed = int(os.environ.get("WEFT_TEST_SEED", str(seconds)), 0)
+    seed = int(os.environ.get("WEFT_TEST_SEED") or str(seconds), 0)
     chosen = os.environ.get("WEFT_FAULTS", "").split()
     print(f"WEFT_TEST_SEED={seed}")
     if Singleton not in WORKLOADS:

@@ -11,7 +11,7 @@ import pytest
 from harness import BUILD, SOURCE, Host
 from mpi_helpers import counters, has_components, host_list, mpi_env
 
-SEED = os.environ.get("WEFT_TEST_SEED", "1")
+SEED = os.environ.get("WEFT_TEST_SEED") or "1"
 RANKS = 4
 FULL = pytest.mark.full
 STOCK = ["--mca", "pml", "ob1"]

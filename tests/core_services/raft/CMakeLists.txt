@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 add_library(weft_test_raft_group OBJECT group.c)
-target_include_directories(weft_test_raft_group INTERFACE .)
+target_include_directories(weft_test_raft_group INTERFACE . PRIVATE "${PROJECT_SOURCE_DIR}/tests/support")
 target_link_libraries(weft_test_raft_group PUBLIC weft_test_services weft_base)
 foreach(name election replication message)
   weft_unit_test(raft_${name}_ut base LABELS sequential)

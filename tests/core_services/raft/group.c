@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "group.h"
 
+#include "seed.h"
+
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -36,7 +38,8 @@ void group_start(unsigned int count, unsigned int voters)
 		founders.members[id - 1] = (struct raft_member){.id = id, .voter = id <= voters};
 	for (unsigned int id = 1; id <= count; id++) {
 		weft_list_init(&group.members[id].queued);
-		group.opts.id = group.opts.seed = id;
+		group.opts.id = id;
+		group.opts.seed = nth_seed(id);
 		WEFT_ASSERT(!weft__raft_open(&group.opts, NULL, &group.members[id].raft));
 		WEFT_ASSERT(!weft__raft_start(group.members[id].raft, id == 1 ? &founders : NULL, 0));
 	}

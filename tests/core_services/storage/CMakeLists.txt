@@ -3,6 +3,7 @@
 pkg_check_modules(FUSE REQUIRED IMPORTED_TARGET fuse3)
 add_executable(faulty_disk faulty_disk.c)
 target_link_libraries(faulty_disk PRIVATE PkgConfig::FUSE)
+target_include_directories(faulty_disk PRIVATE "${PROJECT_SOURCE_DIR}/tests/support")
 target_compile_options(faulty_disk PRIVATE -Wno-unused-parameter)
 
 weft_unit_test(read_ahead_ut core_services SOURCES story.c)

@@ -15,6 +15,7 @@
  */
 #define FUSE_USE_VERSION 31
 #include "disk_trace.h"
+#include "seed.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -268,6 +269,7 @@ int main(int argc, char **argv)
 		perror("faulty_disk");
 		return 1;
 	}
+	srandom((unsigned int)seed_of_run());
 	prctl(PR_SET_PDEATHSIG, SIGTERM);
 	return fuse_main(4, ((char *[]){argv[0], "-f", "-omax_idle_threads=64", argv[2], NULL}), &operations, NULL);
 }

@@ -3,6 +3,7 @@
  * Proves when hosts are asked for, by whom, and what is remembered of them.
  */
 #include "dpdk/neighbours.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -181,7 +182,7 @@ static _Atomic unsigned int wrong;
 
 static void *come_and_go(void *user)
 {
-	uint32_t random = (uint32_t)(uintptr_t)user;
+	uint32_t random = (uint32_t)nth_seed((uintptr_t)user);
 	uint8_t said[FRAME_MAC_BYTES] = {2}, found[FRAME_MAC_BYTES];
 
 	for (unsigned int i = 0; i < ROUNDS; i++) {

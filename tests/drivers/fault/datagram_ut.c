@@ -4,6 +4,7 @@
  * of datagrams that is a module, so that loading one and making faults over it are proven to go together.
  */
 #include "conformance/side.h"
+#include "seeded.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -84,7 +85,7 @@ static void without_faults_all_come_once(void)
 
 static void some_are_lost_and_the_others_come_once(void)
 {
-	carry("seed=1,drop=0.1");
+	carry(SEEDED(1, "drop=0.1"));
 	CU_ASSERT_TRUE(count_that_came(0) > 50 && count_that_came(0) < 150);
 	CU_ASSERT_EQUAL(count_that_came(0) + count_that_came(1), SENT);
 	CU_ASSERT_EQUAL(seen.changed, 0);
@@ -92,7 +93,7 @@ static void some_are_lost_and_the_others_come_once(void)
 
 static void some_come_twice_and_none_is_lost(void)
 {
-	carry("seed=2,duplicate=0.1");
+	carry(SEEDED(2, "duplicate=0.1"));
 	CU_ASSERT_TRUE(count_that_came(2) > 50 && count_that_came(2) < 150);
 	CU_ASSERT_EQUAL(count_that_came(1) + count_that_came(2), SENT);
 	CU_ASSERT_EQUAL(seen.changed, 0);
@@ -100,7 +101,7 @@ static void some_come_twice_and_none_is_lost(void)
 
 static void some_are_changed_in_one_bit(void)
 {
-	carry("seed=3,corrupt=0.1");
+	carry(SEEDED(3, "corrupt=0.1"));
 	CU_ASSERT_EQUAL(count_that_came(1), SENT);
 	CU_ASSERT_TRUE(seen.changed > 50 && seen.changed < 150);
 	CU_ASSERT_EQUAL(seen.flipped_bits, seen.changed);
@@ -110,9 +111,9 @@ static void all_of_it_at_once_is_the_same_with_the_same_seed(void)
 {
 	unsigned int times[SENT];
 
-	carry("seed=4,drop=0.1,duplicate=0.1,corrupt=0.1");
+	carry(SEEDED(4, "drop=0.1,duplicate=0.1,corrupt=0.1"));
 	memcpy(times, seen.times, sizeof times);
-	carry("seed=4,drop=0.1,duplicate=0.1,corrupt=0.1");
+	carry(SEEDED(4, "drop=0.1,duplicate=0.1,corrupt=0.1"));
 	CU_ASSERT_EQUAL(memcmp(times, seen.times, sizeof times), 0);
 	CU_ASSERT_TRUE(count_that_came(0) > 0 && count_that_came(1) > 0 && count_that_came(2) > 0);
 }

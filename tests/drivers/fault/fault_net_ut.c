@@ -5,6 +5,7 @@
  */
 #include "fault.h"
 #include "node.h"
+#include "seeded.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -149,7 +150,7 @@ static void without_faults_all_come_once_and_in_order(void)
 
 static void some_are_lost_and_counted(void)
 {
-	struct weft_net_stats stats = carry("seed=2,drop=0.1");
+	struct weft_net_stats stats = carry(SEEDED(2, "drop=0.1"));
 
 	CU_ASSERT_TRUE(about_one_in_ten(count_that_came(0)));
 	CU_ASSERT_EQUAL(count_that_came(0) + count_that_came(1), SENT);
@@ -159,7 +160,7 @@ static void some_are_lost_and_counted(void)
 
 static void some_come_twice(void)
 {
-	carry("seed=3,duplicate=0.1");
+	carry(SEEDED(3, "duplicate=0.1"));
 	CU_ASSERT_TRUE(about_one_in_ten(count_that_came(2)));
 	CU_ASSERT_EQUAL(count_that_came(1) + count_that_came(2), SENT);
 	CU_ASSERT_EQUAL(seen.changed, 0);
@@ -167,7 +168,7 @@ static void some_come_twice(void)
 
 static void some_are_changed_in_one_bit(void)
 {
-	carry("seed=4,corrupt=0.1");
+	carry(SEEDED(4, "corrupt=0.1"));
 	CU_ASSERT_EQUAL(count_that_came(1), SENT);
 	CU_ASSERT_TRUE(about_one_in_ten(seen.changed));
 	CU_ASSERT_EQUAL(seen.flipped_bits, seen.changed);
@@ -202,13 +203,13 @@ static void overtaken(const char *faults, unsigned int expected_by)
 
 static void some_are_overtaken_by_as_many_as_was_said(void)
 {
-	overtaken("seed=5,reorder=0.1,reorder_by=1,delay_us=300000", 1);
-	overtaken("seed=5,reorder=0.1,reorder_by=3,delay_us=300000", 3);
+	overtaken(SEEDED(5, "reorder=0.1,reorder_by=1,delay_us=300000"), 1);
+	overtaken(SEEDED(5, "reorder=0.1,reorder_by=3,delay_us=300000"), 3);
 }
 
 static void the_last_one_waits_for_no_others(void)
 {
-	open_both(NULL, "seed=5,reorder=1,reorder_by=5,delay_us=2000");
+	open_both(NULL, SEEDED(5, "reorder=1,reorder_by=5,delay_us=2000"));
 	CU_ASSERT_TRUE(send_number(0));
 	CU_ASSERT_TRUE(NODES_UNTIL(there->got == 1));
 	close_both();
@@ -216,7 +217,7 @@ static void the_last_one_waits_for_no_others(void)
 
 static void a_late_one_is_overtaken_and_comes(void)
 {
-	open_both(NULL, "seed=6,delay=0.1,delay_us=3000");
+	open_both(NULL, SEEDED(6, "delay=0.1,delay_us=3000"));
 	for (uint32_t i = 0; i < SENT; i++) {
 		CU_ASSERT_TRUE(send_number(i));
 		nodes_turn();
@@ -230,7 +231,7 @@ static void a_late_one_is_overtaken_and_comes(void)
 /* A worker that sleeps until then hands it up in time, though nothing else wakes it. */
 static void a_late_one_wakes_the_worker(void)
 {
-	open_both(NULL, "seed=6,delay=1,delay_us=200000");
+	open_both(NULL, SEEDED(6, "delay=1,delay_us=200000"));
 	CU_ASSERT_TRUE(send_number(0));
 	CU_ASSERT_TRUE(NODES_UNTIL(weft_worker_next_ns(far.worker) < weft_worker_now(far.worker) + 210000000));
 	CU_ASSERT_EQUAL(there->got, 0);
@@ -242,7 +243,7 @@ static void some_are_refused_and_go_when_they_are_tried_again(void)
 {
 	unsigned int tries = 0;
 
-	open_both("seed=7,again=0.3", NULL);
+	open_both(SEEDED(7, "again=0.3"), NULL);
 	for (uint32_t i = 0; i < SENT; i++)
 		do
 			nodes_turn();
@@ -273,7 +274,7 @@ static void a_burst_stops_before_the_one_that_is_refused(void)
 
 static void all_at_once_is_the_same_with_the_same_seed(void)
 {
-	static const char *const faults = "seed=8,drop=0.1,duplicate=0.1,corrupt=0.1";
+	const char *faults = SEEDED(8, "drop=0.1,duplicate=0.1,corrupt=0.1");
 	uint8_t times[SENT];
 	unsigned int bits;
 
@@ -283,13 +284,13 @@ static void all_at_once_is_the_same_with_the_same_seed(void)
 	carry(faults);
 	CU_ASSERT_EQUAL(memcmp(times, seen.times, sizeof times), 0);
 	CU_ASSERT_EQUAL(seen.flipped_bits, bits);
-	carry("seed=9,drop=0.1,duplicate=0.1,corrupt=0.1");
+	carry(SEEDED(9, "drop=0.1,duplicate=0.1,corrupt=0.1"));
 	CU_ASSERT_NOT_EQUAL(memcmp(times, seen.times, sizeof times), 0);
 }
 
 static void ends_close_while_packets_wait(void)
 {
-	open_both(NULL, "seed=1,delay=0.5,delay_us=10000000,duplicate=0.5,corrupt=0.5");
+	open_both(NULL, SEEDED(1, "delay=0.5,delay_us=10000000,duplicate=0.5,corrupt=0.5"));
 	for (uint32_t i = 0; i < 100; i++)
 		CU_ASSERT_TRUE(send_number(i));
 	CU_ASSERT_TRUE(NODES_UNTIL(there->got > 10));

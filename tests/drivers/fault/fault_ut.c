@@ -2,10 +2,11 @@
 /*
  * Proves that each kind of fault happens as it is specified, over shm: what is refused was not taken, what waits keeps its
  * order and its loans, a cut path is told as broken and gives everything back, an operation fails when it is to, and the
- * same seed makes the same faults. Seeds are written down here, so that each run is the same.
+ * same seed makes the same faults.
  */
 #include "conformance/side.h"
 #include "fault.h"
+#include "seeded.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -64,7 +65,7 @@ static void one_send_in_so_many_is_refused_and_was_not_taken(void)
 {
 	unsigned int refused = 0, sent = 0;
 
-	join_with("seed=7,again=0.1", NULL);
+	join_with(SEEDED(7, "again=0.1"), NULL);
 	there->on_frame = in_order;
 	for (unsigned int i = 0; i < 2000; i++) {
 		int rc = send_number(sent);
@@ -131,7 +132,7 @@ static void what_waits_keeps_its_order_and_nothing_is_lost(void)
 	struct weft_buf *buf = NULL;
 	uint64_t sent = 0;
 
-	join_with("seed=1,delay=0.05,delay_us=30", "seed=2,delay=0.05,delay_us=30");
+	join_with(SEEDED(1, "delay=0.05,delay_us=30"), SEEDED(2, "delay=0.05,delay_us=30"));
 	there->on_frame = here->on_frame = in_order;
 	CU_ASSERT_EQUAL_FATAL(weft_pool_get(here->pool, 300, &buf), 0);
 	side_fill(buf->data, 300, 7);
@@ -268,7 +269,7 @@ static void all_loans_come_home_after_a_cut(void)
 	unsigned int taken = 0;
 	int why = 0;
 
-	join_with("cut=5", "delay=0.5,delay_us=10000000,seed=4");
+	join_with("cut=5", SEEDED(4, "delay=0.5,delay_us=10000000"));
 	there->on_frame = here->on_frame = in_order;
 	CU_ASSERT_EQUAL_FATAL(weft_pool_get(here->pool, 300, &buf), 0);
 	side_fill(buf->data, 300, 7);
@@ -409,10 +410,10 @@ static void the_same_seed_makes_the_same_faults_and_another_makes_others(void)
 {
 	char first[201], again[201], other[201], none[201];
 
-	pattern("seed=11,again=0.3", first);
-	pattern("seed=11,again=0.3", again);
-	pattern("seed=12,again=0.3", other);
-	pattern("seed=11,again=0", none);
+	pattern(SEEDED(11, "again=0.3"), first);
+	pattern(SEEDED(11, "again=0.3"), again);
+	pattern(SEEDED(12, "again=0.3"), other);
+	pattern(SEEDED(11, "again=0"), none);
 	CU_ASSERT_STRING_EQUAL(first, again);
 	CU_ASSERT_STRING_NOT_EQUAL(first, other);
 	CU_ASSERT_PTR_NULL(strchr(none, 'x'));
@@ -424,7 +425,7 @@ static void each_path_has_a_stream_of_its_own(void)
 	unsigned int differ = 0;
 	struct weft_path *first;
 
-	join_with("seed=5,again=0.5", NULL);
+	join_with(SEEDED(5, "again=0.5"), NULL);
 	first = here->path;
 	side_join(here, there);
 	CU_ASSERT_PTR_NOT_EQUAL(first, here->path);

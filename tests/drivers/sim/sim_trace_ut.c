@@ -4,6 +4,7 @@
  * link does not depend on others.
  */
 #include "node.h"
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -84,7 +85,7 @@ static struct weft_sim_stats run(uint64_t seed, uint64_t test_seed)
 	struct weft_random random;
 
 	open_all(seed);
-	weft_random_seed(&random, test_seed);
+	weft_random_seed(&random, nth_seed(test_seed));
 	for (unsigned int i = 0; i < STEPS; i++)
 		step(&random);
 	weft_sim_describe(node_sim, &stats);

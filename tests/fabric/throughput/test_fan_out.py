@@ -8,7 +8,7 @@ import pytest
 from harness import BUILD
 
 pytestmark = pytest.mark.ci
-SEED = int(os.environ.get("WEFT_TEST_SEED", "1"), 0)
+SEED = int(os.environ.get("WEFT_TEST_SEED") or "1", 0)
 KIB, MIB = 1 << 10, 1 << 20
 
 

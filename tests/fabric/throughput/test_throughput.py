@@ -11,7 +11,7 @@ import pytest
 from harness import BUILD
 
 pytestmark = pytest.mark.ci
-SEED = int(os.environ.get("WEFT_TEST_SEED", "1"), 0)
+SEED = int(os.environ.get("WEFT_TEST_SEED") or "1", 0)
 KIB, MIB, MIXED = 1 << 10, 1 << 20, 0
 SIZES = [KIB, 1200, 4 * KIB, 16 * KIB, 66000, MIB, MIXED]
 FEW_SIZES = [KIB, 4 * KIB, 256 * KIB]

@@ -3,6 +3,7 @@
  * Proves that a seed always gives the same sequence, that ranges are respected and evenly filled, and that the
  * system's entropy is not constant.
  */
+#include "seed.h"
 #include "suite.h"
 
 #include <CUnit/Basic.h>
@@ -41,7 +42,7 @@ static void below_fills_its_range_evenly(void)
 	struct weft_random random;
 	unsigned int seen[10] = {0};
 
-	weft_random_seed(&random, 7);
+	weft_random_seed(&random, nth_seed(7));
 	for (int i = 0; i < 100000; i++)
 		seen[weft_random_below(&random, 10)]++;
 	for (int i = 0; i < 10; i++)
@@ -53,7 +54,7 @@ static void unit_stays_below_one(void)
 	struct weft_random random;
 	double sum = 0;
 
-	weft_random_seed(&random, 9);
+	weft_random_seed(&random, nth_seed(9));
 	for (int i = 0; i < 100000; i++) {
 		double value = weft_random_unit(&random);
 
