@@ -98,35 +98,33 @@ static bool owes_something(struct wfi_ep *ep)
 	return false;
 }
 
-/* Returns whether all that the application takes for sent has arrived. */
-static bool flush_before_close(struct wfi_ep *ep)
+/* A loss counts once, so that the next turn reports its peer. */
+static bool is_in_flight(struct wfi_ep *ep)
 {
-	uint64_t deadline_ns = weft_worker_renew_now(ep->worker) + WMPI_TIMEOUT_NS;
-	bool has_lost = false;
+	struct weft_flush_result result;
 
-	for (;;) {
-		struct weft_flush_result result;
-		int rc = weft_flush(ep->worker, 0, &result, sizeof result);
-		bool is_pending = result.pending_bytes || owes_something(ep);
-
-		has_lost |= result.lost_bytes && rc != -WEFT_ECLOSED;
-		/* A finished rank's last acknowledgement may be dropped, and one that misses data reports that itself. */
-		if (!is_pending || weft_worker_renew_now(ep->worker) >= deadline_ns)
-			return ep->is_mpi ? !owes_something(ep) : !is_pending && !has_lost;
-		weft_worker_turn(ep->worker, weft_worker_now(ep->worker) + SECOND / 10000);
-		wfi_transmit_backlog(ep);
-		/* The peer may be, or be waiting for, another endpoint of the domain, which nobody else can poll now. */
-		wfi_progress(ep->domain);
-	}
+	(void)weft_flush(ep->worker, 0, &result, sizeof result);
+	return result.pending_bytes || result.lost_bytes;
 }
 
 void wfi_node_close(struct wfi_ep *ep)
 {
+	uint64_t deadline_ns = weft_worker_renew_now(ep->worker) + WMPI_TIMEOUT_NS;
+	bool is_pending;
+
 	ep->closing = true;
 	if (ep->deferred_loss.peer_id)
 		weft_timer_cancel(ep->worker, &ep->deferred_loss.timer);
 	weft_list_remove(&ep->in_domain);
-	if (!flush_before_close(ep))
+	/* The peer may be, or be waiting for, another endpoint of the domain, which nobody else can poll during this call. */
+	while ((is_pending = owes_something(ep) || is_in_flight(ep)) &&
+	       weft_worker_renew_now(ep->worker) < deadline_ns) {
+		weft_worker_turn(ep->worker, weft_worker_now(ep->worker) + SECOND / 10000);
+		wfi_transmit_backlog(ep);
+		wfi_progress(ep->domain);
+	}
+	/* The last acknowledgement of a finished MPI rank may be dropped, and a rank that misses data says so itself. */
+	if (owes_something(ep) || (is_pending && !ep->is_mpi))
 		WFI_WARN("closing with injected data or acknowledgements unsent: a peer has stopped receiving");
 	if (ep->enabled && wfi_param_bool("stats", false))
 		print_stats(ep);

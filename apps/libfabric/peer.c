@@ -239,7 +239,7 @@ void wfi_peer_fail(struct wfi_peer *peer, int cause)
 	if (defer_loss(peer, cause))
 		cause = -WEFT_ECLOSED;
 	/* Many programs exit without closing their endpoint, which on one host is no news unless it ends an operation. */
-	if (cause != -WEFT_ECLOSED && !peer->error && !ep->closing &&
+	if (cause != -WEFT_ECLOSED && !peer->error && !(ep->closing && ep->is_mpi) &&
 	    (peer->remote || (peer->sender && !peer->connected) || peer->queued || peer->outstanding ||
 	     ep->is_ompi_btl))
 		warn_of_failure(peer, cause);

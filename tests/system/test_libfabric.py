@@ -201,12 +201,13 @@ def test_injected_messages_arrive_although_their_sender_exits_at_once(host):
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("peer_timeout", ["5s", "600s"], ids=["lost", "deadline"])
-def test_close_warns_of_injected_messages_that_a_stopped_peer_has_not_acknowledged(host, peer_timeout):
+@pytest.mark.parametrize("peer_timeout, warning", [("5s", "stopped answering"), ("600s", "closing with injected data")],
+                         ids=["lost", "deadline"])
+def test_close_warns_of_injected_messages_that_a_stopped_peer_has_not_acknowledged(host, peer_timeout, warning):
     program = compile_c(SOURCE / "tests/system/programs/fi_inject.c", host.directory / "fi_inject", "-lfabric")
     process = host.start(program, "close", env={**settings(host, "--iface=lo"), "FI_WEFT_SHM": "0",
                                                 "WEFT_PEER_TIMEOUT": peer_timeout})
-    assert process.popen.wait(180) == 0 and "closing with injected data" in process.stderr
+    assert process.popen.wait(180) == 0 and warning in process.stderr
 
 
 def test_mpi_env_creates_one_private_key(host):
