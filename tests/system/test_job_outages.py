@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""With default settings, native and MPI jobs outlast a minute's stop or outage. They share that minute."""
+"""With default settings, native and MPI jobs outlast a minute's stop or outage."""
 import os
 import re
 import signal
@@ -14,6 +14,7 @@ pytestmark = pytest.mark.full
 
 
 def test_jobs_survive_a_stopped_rank_and_an_outage(network, program, scenes):
+    """The jobs share that minute."""
     a, b, cut_off = network.host(), network.host(), network.host()
     ranks, launchers = [], []
     for step, other in enumerate([b, cut_off]):
@@ -40,3 +41,11 @@ def test_jobs_survive_a_stopped_rank_and_an_outage(network, program, scenes):
     assert outputs(ranks) == ["ready\nok\n"] * len(ranks)
     for launcher in launchers:
         assert launcher.wait() == 0 and launcher.stdout.count("done") == 2
+
+
+def test_mpi_finalize_waits_for_a_stopped_rank_to_take_its_messages_but_not_for_ever(network, scenes):
+    """The peer timeout is long, so that only the deadline of the call can end its wait."""
+    a, b = network.host(), network.host()
+    launcher = a.start(*mpirun([a, b], scenes, "backlog"), env={**settings(a), "WEFT_PEER_TIMEOUT": "600s"})
+    time.sleep(60)
+    assert launcher.popen.poll() is None and launcher.popen.wait(120) == 0

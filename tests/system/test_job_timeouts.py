@@ -29,6 +29,15 @@ def test_an_mpi_job_fails_if_its_network_stays_down(network, scenes, options):
     assert status_after_the_timeout(launcher) != 0 and "done" not in launcher.stdout
 
 
+def test_an_mpi_job_fails_if_its_spawned_process_refuses_all_connections(host, scenes):
+    child = host.directory / "child"
+    child.write_text(f'#!/bin/sh\nWEFT_RUNTIME_DIR={host.directory}/elsewhere exec {scenes} "$@"\n')
+    child.chmod(0o755)
+    command = mpirun([host, host], "-n", 1, "bash", "-c", f"exec -a {child} {scenes} spawn")
+    launcher = host.start(*command, env=settings(host))
+    assert status_after_the_timeout(launcher) != 0 and "of another job" in launcher.stderr
+
+
 def test_a_group_closes_although_a_rank_is_stopped_and_its_last_message_arrives(network, program):
     """The peer timeout is long, so that only the deadline of the call can end its wait."""
     a, b = network.host(), network.host()

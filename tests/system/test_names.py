@@ -2,6 +2,7 @@
 """Host names in addresses, and DNS discovery, with the resolver configured as on real machines."""
 import json
 import sys
+import time
 
 import pytest
 
@@ -119,6 +120,36 @@ def test_a_name_that_does_not_resolve_is_reported_and_looked_up_again(network):
     sending.expect('"two.test" cannot be resolved')
     resolver.publish({"two.test": [two.address]})
     assert sending.wait() == 0 and receiving.wait() == 0
+
+
+@pytest.mark.virtual
+def test_a_useless_seed_is_reported_once_a_minute(host):
+    member = seeker(host, "static udp:10.77.0.9:7000")  # which needs a choice of security
+    member.expect("useless seed")
+    for count in 1, 2:
+        time.sleep(55)
+        assert member.stderr.count("useless seed") == count
+
+
+@pytest.mark.virtual
+def test_an_address_outlasts_its_name_until_it_is_unused_for_an_hour(host):
+    """The node resolves all names when it opens. Each lookup discards the expired addresses of the other names."""
+    Resolver(host, "127.0.0.1 n1 n2 n3 n4\n").serve({})
+    code = f"""import contextlib, select, socket, time, weft
+channel = weft.Node().channel("c")
+open("{host.name}.hosts", "w").close()
+for number, minutes in enumerate([59, 0, 2, 0], 1):
+    time.sleep(60 * minutes)
+    peer = socket.socket(type=socket.SOCK_DGRAM)
+    peer.bind(("127.0.0.1", 7000 + number))
+    with contextlib.suppress(weft.Error):
+        channel.request(f"n{{number}}", b"", timeout=1)
+    print("called" if select.select([peer], [], [], 0)[0] else "forgotten")
+"""
+    done = host.run(sys.executable, "-c", code, timeout=4000, env={
+        "PYTHONPATH": str(BUILD / "apps/bindings/python"), "WEFT_SECURITY": "none",
+        "WEFT_PEERS": ",".join(f"n{number}=udp:n{number}:700{number}" for number in range(1, 5))})
+    assert done.stdout.split()[1::2] == ["called", "forgotten"]
 
 
 def test_a_name_is_no_way_around_security(host):

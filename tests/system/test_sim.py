@@ -44,6 +44,11 @@ def test_a_switch_loses_nothing(host, topology):
     assert result["messages_delivered_percent"] == 100 and result["repeated_or_reordered"] == 0
 
 
+def test_hosts_that_cannot_converge_end_the_run(host):
+    done = host.run("weft", "sim", "failure", "-n", 5, "--probe-interval", "60s", check=False)
+    assert done.returncode == 1 and "after a minute" in done.stderr
+
+
 def test_text_output_has_units(host):
     assert " per second\n" in host.run("weft", "sim", "join", "-n", 5).stdout
 

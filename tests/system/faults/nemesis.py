@@ -182,9 +182,11 @@ class Nemesis:
                 starvation.enter_context(starved([host], 0.05))
                 limit = threading.Timer(PATIENCE, starvation.close)
                 limit.start()
-                yield
-                limit.cancel()
-                limit.join()
+                try:
+                    yield
+                finally:
+                    limit.cancel()
+                    limit.join()
             return
         hogs = [host.start("timeout", 2, "sh", "-c", "while :; do :; done") for _ in os.sched_getaffinity(0)]
         yield

@@ -303,6 +303,26 @@ static void column(void)
 	MPI_Type_free(&type);
 }
 
+/* Rank 0 stops rank 1 inside MPI_Finalize, and then finalizes with messages that are still queued for it. */
+static _Noreturn void finalize_with_backlog(void)
+{
+	static MPI_Request requests[20000];
+	static char data[1000];
+	int pid = getpid();
+
+	MPI_Bcast(&pid, 1, MPI_INT, 1, WORLD);
+	MPI_Barrier(WORLD);
+	if (rank == 0) {
+		sleep(1);
+		CHECK(kill(pid, SIGSTOP) == 0);
+		for (size_t i = 0; i < sizeof requests / sizeof(MPI_Request); i++) {
+			MPI_Isend(data, sizeof data, MPI_CHAR, 1, 0, WORLD, requests + i);
+			MPI_Request_free(requests + i);
+		}
+	}
+	exit(MPI_Finalize() || kill(pid, SIGCONT));
+}
+
 int main(int argc, char **argv)
 {
 	int provided;
@@ -323,6 +343,8 @@ int main(int argc, char **argv)
 		else if (!strcmp(argv[i], "await-go"))
 			while (access("go", F_OK) != 0)
 				usleep(10000);
+		else if (!strcmp(argv[i], "backlog"))
+			finalize_with_backlog();
 		else if (!strcmp(argv[i], "absent"))
 			absent();
 		else if (!strcmp(argv[i], "remap"))
