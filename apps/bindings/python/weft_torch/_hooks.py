@@ -2,7 +2,7 @@
 """What the compiler, the profiler and tensor subclasses need from a process group that is written in Python."""
 import functools
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from ._tensors import Tensor, torch
@@ -38,11 +38,23 @@ def _has_memory(tensor: Tensor) -> bool:
         return False
 
 
+@functools.cache  # because a failing lookup is slow, and most calls have an argument that is no tensor
+def _is_plain(kind: type) -> bool:
+    return getattr(kind, "__torch_dispatch__", _PLAIN) is _PLAIN
+
+
+def _are_plain(arguments: Iterable[Any]) -> bool:
+    for argument in arguments:
+        if not (_are_plain(argument) if type(argument) is list else _is_plain(type(argument))):
+            return False
+    return True
+
+
 def _unwrapped(argument: Any) -> Any:
     """Replaces the results of functional collectives, such as a tensor-parallel model's output, by plain tensors."""
     if type(argument) is list:
-        return [item if type(item) is torch.Tensor else _unwrapped(item) for item in argument]
-    if getattr(type(argument), "__torch_dispatch__", _PLAIN) is _PLAIN:
+        return [_unwrapped(item) for item in argument]
+    if _is_plain(type(argument)):
         return argument
     functional = sys.modules.get("torch.distributed._functional_collectives")
     if functional and isinstance(argument, functional.AsyncCollectiveTensor):
@@ -64,7 +76,7 @@ def operation(name: str, inputs: int = 0) -> Callable[[Callable[..., Any]], Any]
     def decorate(method: Callable[..., Any]) -> Any:
         @functools.wraps(method)
         def call(group: Any, *arguments: Any, **options: Any) -> Any:
-            plain = [_unwrapped(argument) for argument in arguments]
+            plain = arguments if _are_plain(arguments) else [_unwrapped(argument) for argument in arguments]
             if not _is_profiling():
                 return method(group, *plain, **options)
             event = torch.autograd._record_function_with_args_enter(f"weft:{name}",
