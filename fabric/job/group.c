@@ -8,8 +8,6 @@
 #include <string.h>
 #include <weft/hash.h>
 
-#define FLUSH_NS UINT64_C(75000000000) /* as long as a silent rank on another host counts as alive */
-
 static int add_ranks(struct weft_job *group, const struct weft_job *parent, const unsigned int *ranks)
 {
 	const struct weft_job *root = group->root;
@@ -136,6 +134,20 @@ void weft__group_fail_all(struct weft_job *root)
 	}
 }
 
+/* Without a final barrier, nothing else tells the caller that its last messages may be lost. */
+static int check_links(const struct weft_job *group)
+{
+	for (unsigned int rank = 0; rank < group->size; rank++) {
+		const struct job_peer *peer = &group->peers[rank];
+
+		if (peer->is_connected && !peer->closing && weft__group_link_of(peer)->state != GROUP_LINK_UP)
+			return weft_set_error(WEFT_EPEERRESET,
+					      "rank %u on %s died or lost its network, and may lack messages", rank,
+					      weft_job_host_name(group, rank));
+	}
+	return 0;
+}
+
 /* A state follows the group's messages in one lane, so the other ranks have them all when they hear of it. */
 int weft__group_finish(struct weft_job *group)
 {
@@ -154,9 +166,9 @@ int weft__group_finish(struct weft_job *group)
 	if (rc == 0) {
 		group->state = JOB_CLOSED;
 		weft__group_notify(group);
-		weft__group_flush(group, weft_worker_renew_now(group->worker) + FLUSH_NS);
+		weft__group_flush(group, WEFT_NEVER); /* the peer timeout ends the wait for a silent host */
 	}
 	unregister(group);
 	weft_error_scope_end(&scope, 0);
-	return rc;
+	return rc == 0 && group->skips_final_barrier ? check_links(group) : rc;
 }

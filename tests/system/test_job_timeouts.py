@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """MPI ranks and groups wait 75 s for a silent peer."""
+import signal
 import time
 
 import pytest
@@ -38,11 +39,23 @@ def test_an_mpi_job_fails_if_its_spawned_process_refuses_all_connections(host, s
     assert status_after_the_timeout(launcher) != 0 and "of another job" in launcher.stderr
 
 
-def test_a_group_closes_although_a_rank_is_stopped_and_its_last_message_arrives(network, program):
-    """The peer timeout is long, so that only the deadline of the call can end its wait."""
+def close_a_group_with_a_stopped_rank(network, program, **variables):
     a, b = network.host(), network.host()
     ranks = start_step([a, a, b], program("job_groups", "-lweft-job", "-pthread"), "unacknowledged",
-                       env={"SKIP_FINAL_BARRIER": "1", "WEFT_PEER_TIMEOUT": "600s"})
+                       env={"SKIP_FINAL_BARRIER": "1", **variables})
     ranks[0].expect("closing")
-    assert status_after_the_timeout(ranks[0]) == 0
-    assert outputs(ranks) == ["closing\nok\n", "ok\n", "ok\n"]
+    return ranks
+
+
+def test_closing_a_group_fails_if_a_rank_never_acknowledges_its_last_message(network, program):
+    ranks = close_a_group_with_a_stopped_rank(network, program)
+    assert status_after_the_timeout(ranks[0]) == 1
+    assert "rank 2 on" in ranks[0].stdout and "may lack messages" in ranks[0].stdout
+
+
+def test_closing_a_group_waits_as_long_as_the_peer_timeout_allows(network, program):
+    ranks = close_a_group_with_a_stopped_rank(network, program, WEFT_PEER_TIMEOUT="600s")
+    time.sleep(300)
+    assert ranks[0].stdout == "closing\n" and ranks[0].popen.poll() is None
+    ranks[2].popen.send_signal(signal.SIGCONT)
+    assert outputs(ranks) == ["closing\nclosed\nok\n", "ok\n", "ok\n"]

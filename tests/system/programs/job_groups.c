@@ -242,7 +242,7 @@ static void stopped(void)
 	EXPECT(weft_job_close(&pair) == 0);
 }
 
-/* Rank 0 closes a group, although rank 2 is stopped and has not acknowledged its last message. */
+/* Rank 0 closes a group while rank 2 is stopped and has not acknowledged its last message. */
 static void unacknowledged(void)
 {
 	struct weft_job *group = open_group(job, everyone, 3);
@@ -258,9 +258,12 @@ static void unacknowledged(void)
 	}
 	if (rank == 2)
 		EXPECT(weft_job_recv(group, 0, 0, &pid, sizeof pid, NULL) == 0 && pid == getpid());
-	EXPECT(weft_job_close(&group) == 0);
+	if (weft_job_close(&group) < 0) {
+		puts(weft_last_error());
+		exit(EXIT_FAILURE);
+	}
 	if (rank == 0)
-		EXPECT(kill(pid, SIGCONT) == 0);
+		dprintf(STDOUT_FILENO, "closed\n");
 }
 
 int main(int argc, char **argv)
