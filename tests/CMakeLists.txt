@@ -60,8 +60,9 @@ function(weft_unit_test name layer)
   set_target_properties(${name} PROPERTIES WEFT_TEST_LABELS "${arg_LABELS}")
 endfunction()
 
-# weft_pytest(FILE): the tests of a pytest file, with the fixtures of tests/system. Those marked `ci` or `full`
-# become further tests with that label. Those marked `virtual` are labelled full too.
+# weft_pytest(FILE [KEYWORD...]): the tests of a pytest file, with the fixtures of tests/system. Those marked `ci` or `full`
+# become further tests with that label. Those marked `virtual` are labelled full too. The `full` cases with a KEYWORD
+# in their name become a test with its own time limit.
 function(weft_pytest file)
   cmake_path(ABSOLUTE_PATH file)
   cmake_path(GET file STEM name)
@@ -72,9 +73,17 @@ function(weft_pytest file)
     add_test(NAME ${name} COMMAND ${run} --tier default)
     set_tests_properties(${name} PROPERTIES TIMEOUT 600 SKIP_RETURN_CODE 77 LABELS "system;once")
   endif()
+  if(ARGN)
+    list(JOIN ARGN " or " keywords)
+    set(rest_of_full -k "not (${keywords})")
+  endif()
+  foreach(keyword ${ARGN})
+    add_test(NAME ${name}_${keyword}_full COMMAND ${run} --tier full -k ${keyword})
+    set_tests_properties(${name}_${keyword}_full PROPERTIES TIMEOUT 1800 SKIP_RETURN_CODE 77 LABELS "system;once;full")
+  endforeach()
   foreach(tier ci full)
     if(marked MATCHES "pytest\\.mark\\.${tier}")
-      add_test(NAME ${name}_${tier} COMMAND ${run} --tier ${tier})
+      add_test(NAME ${name}_${tier} COMMAND ${run} --tier ${tier} ${rest_of_${tier}})
       set_tests_properties(${name}_${tier} PROPERTIES TIMEOUT 1800 SKIP_RETURN_CODE 77 LABELS "system;once;${tier}")
     endif()
   endforeach()
