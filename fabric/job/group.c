@@ -139,8 +139,9 @@ static int check_links(const struct weft_job *group)
 {
 	for (unsigned int rank = 0; rank < group->size; rank++) {
 		const struct job_peer *peer = &group->peers[rank];
+		const struct group_link *link = weft__group_link_of(peer);
 
-		if (peer->is_connected && !peer->closing && weft__group_link_of(peer)->state != GROUP_LINK_UP)
+		if (peer->is_connected && !peer->closing && link->state != GROUP_LINK_UP && link->has_undelivered)
 			return weft_set_error(WEFT_EPEERRESET,
 					      "rank %u on %s died or lost its network, and may lack messages", rank,
 					      weft_job_host_name(group, rank));
@@ -166,7 +167,7 @@ int weft__group_finish(struct weft_job *group)
 	if (rc == 0) {
 		group->state = JOB_CLOSED;
 		weft__group_notify(group);
-		weft__group_flush(group, WEFT_NEVER); /* the peer timeout ends the wait for a silent host */
+		weft__group_flush(group, WEFT_NEVER); /* like a job, it waits for every rank that counts as alive */
 	}
 	unregister(group);
 	weft_error_scope_end(&scope, 0);

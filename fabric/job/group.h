@@ -38,6 +38,7 @@ struct group_link {
 	enum group_link_state state;
 	struct weft_list unexpected, unsent;
 	unsigned int unacknowledged; /* state messages to another host */
+	bool has_undelivered;        /* one of those, or an unsent message, was given up */
 };
 
 struct job_groups {

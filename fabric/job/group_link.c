@@ -47,6 +47,7 @@ static void end_link(struct group_link *link, enum group_link_state state, bool 
 		return;
 	if (link->state == GROUP_LINK_UP)
 		link->state = state;
+	link->has_undelivered |= link->unacknowledged || !weft_list_empty(&link->unsent);
 	free_messages(&link->unsent);
 	WEFT_LIST_FOR_EACH(at, &link->root->groups->open) {
 		struct weft_job *group = WEFT_CONTAINER_OF(at, struct weft_job, in_root);
@@ -65,7 +66,8 @@ static void on_acknowledged(struct weft_op *op, int status, void *user)
 {
 	struct group_link *link = user;
 
-	(void)op, (void)status;
+	(void)op;
+	link->has_undelivered |= status < 0;
 	link->unacknowledged--;
 }
 

@@ -59,3 +59,12 @@ def test_closing_a_group_waits_as_long_as_the_peer_timeout_allows(network, progr
     assert ranks[0].stdout == "closing\n" and ranks[0].popen.poll() is None
     ranks[2].popen.send_signal(signal.SIGCONT)
     assert outputs(ranks) == ["closing\nclosed\nok\n", "ok\n", "ok\n"]
+
+
+def test_closing_a_group_ignores_the_death_of_a_rank_that_has_all_its_messages(network, program):
+    ranks = close_a_group_with_a_stopped_rank(network, program, RANK_1_STAYS="1")
+    time.sleep(1)
+    ranks[1].kill()
+    time.sleep(5)
+    ranks[2].popen.send_signal(signal.SIGCONT)
+    ranks[0].expect("closed")

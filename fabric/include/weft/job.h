@@ -43,8 +43,8 @@ struct weft_job_opts {
 	/* Runs the background thread on one host too, and lets any thread act as the owner, one at a time. Non-blocking
 	 * sends and receives need it on all ranks. Default false */
 	bool threaded;
-	/* weft_job_close waits only until this rank's messages have arrived, and the other ranks go on without it. Set it on
-	 * all ranks or on none. Default false */
+	/* weft_job_close waits only until this rank's messages have arrived, and the other ranks go on without it. It fails
+	 * if a rank is lost before that. Set it on all ranks or on none. Default false */
 	bool skip_final_barrier;
 };
 

@@ -258,6 +258,8 @@ static void unacknowledged(void)
 	}
 	if (rank == 2)
 		EXPECT(weft_job_recv(group, 0, 0, &pid, sizeof pid, NULL) == 0 && pid == getpid());
+	if (rank == 1 && getenv("RANK_1_STAYS"))
+		pause();
 	if (weft_job_close(&group) < 0) {
 		puts(weft_last_error());
 		exit(EXIT_FAILURE);
