@@ -45,7 +45,8 @@ def _is_plain(kind: type) -> bool:
 
 def _are_plain(arguments: Iterable[Any]) -> bool:
     for argument in arguments:
-        if not (_are_plain(argument) if type(argument) is list else _is_plain(type(argument))):
+        kind: type = type(argument)
+        if not (_are_plain(argument) if kind is list else _is_plain(kind)):
             return False
     return True
 
@@ -54,7 +55,7 @@ def _unwrapped(argument: Any) -> Any:
     """Replaces the results of functional collectives, such as a tensor-parallel model's output, by plain tensors."""
     if type(argument) is list:
         return [_unwrapped(item) for item in argument]
-    if _is_plain(type(argument)):
+    if _are_plain([argument]):
         return argument
     functional = sys.modules.get("torch.distributed._functional_collectives")
     if functional and isinstance(argument, functional.AsyncCollectiveTensor):

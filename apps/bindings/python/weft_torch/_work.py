@@ -32,7 +32,7 @@ def backend_error(text: str = "") -> Exception:
 class Work(dist.Work):  # type: ignore[misc]
     def __init__(self, outputs: list[Tensor]) -> None:
         super().__init__()
-        self._outputs = outputs
+        self._outputs = list(outputs)  # the caller may reuse its list
         self._error: Exception | None = None
 
     def _outcome(self) -> bool:
