@@ -24,7 +24,7 @@ def build_last_release(current: Path) -> Path:
     clone: list[list[str | Path]] = [["git", "clone", "--quiet", "--no-checkout", SOURCE, source]]
     rest: list[list[str | Path]] = [["git", "-C", source, "checkout", "--quiet", LAST_RELEASE],
                                     ["cmake", "-S", source, "--preset", "release"],
-                                    ["cmake", "--build", build, "--target", "product"]]
+                                    ["cmake", "--build", build, "--target", "product", "rack_probe"]]
     for command in rest if source.exists() else clone + rest:
         subprocess.run(command, check=True, stdout=sys.stderr)
     links = {source / "build" / name: SOURCE / "build" / name for name in ("ucx-1.22", "nab")}
