@@ -3,7 +3,7 @@
  * Tells peers which patterns we want. A peer that has the previous version gets only the changes. Any other gets the whole
  * list, which also repairs a loss.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #include <weft/hash.h>
 
@@ -104,6 +104,8 @@ void weft__topic_interest_set(struct topic_core *core, struct topic_interest *in
 							      topic_max(before, demand));
 
 			record(GROUP(at), interest->node->name, topic_max(others, before), topic_max(others, demand));
+			if (GROUP(at)->zone == TOPIC_ZONE_HOSTS && !others && !before)
+				weft__topic_outage_on_pattern(core, interest->node->name);
 		}
 	interest->demand = demand;
 	core->is_interest_stale = true;
@@ -319,6 +321,7 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 				  8);
 	if (flags & TOPIC_STATUS_RECORDINGS)
 		weft__topic_recordings_encode(core, &out);
+	weft__topic_outage_encode(core, peer, &out);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;
 	peer->announce.due &= ~(unsigned int)(TOPIC_DUE_STATUS | TOPIC_DUE_PROBE);

@@ -1,8 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/loss.h"
 
-#define ATTEMPTS_MAX 10u                  /* in 200 s. A host of version 0.4.0 or older never acknowledges a notice */
-#define DETECTION_NS UINT64_C(5000000000) /* how long a host may be cut off before it counts as unreachable */
+#define ATTEMPTS_MAX 10u /* in 200 s. A host of version 0.4.0 or older never acknowledges a notice */
 
 enum loss_kind { LOSS_NOTICE, LOSS_ACK, LOSS_UNRECORDED };
 
@@ -360,17 +359,16 @@ void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_pee
 	if (peer->zone != TOPIC_ZONE_HOSTS || peer->loss.interest_state != TOPIC_INTEREST_CURRENT)
 		return;
 	/* The subscriptions that it has announced need no notice. */
-	peer->loss.current_ns = topic_max(peer->loss.current_ns, core->now_ns - topic_min(core->now_ns, DETECTION_NS));
+	peer->loss.current_ns = topic_max(peer->loss.current_ns,
+					  core->now_ns - topic_min(core->now_ns, TOPIC_DETECTION_NS));
 	peer->loss.interest_state = TOPIC_INTEREST_OUTDATED;
 }
 
-/* Tells the host's new subscriptions of the publishers that have ended while this bridge could not know of them. */
-static void notify_new_subscriptions(struct topic_core *core, struct topic_peer *peer)
+void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *peer, uint64_t filter, uint64_t max_age_ns)
 {
-	bool is_new_host = peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN;
-	uint64_t max_age_ns = is_new_host ? WEFT_NEVER : core->now_ns - peer->loss.current_ns;
+	bool is_new_host = max_age_ns == WEFT_NEVER;
 
-	for (uint64_t left = peer->loss.new_patterns; left; left &= left - 1) {
+	for (uint64_t left = filter; left; left &= left - 1) {
 		uint64_t closed_ns = core->losses.closed_ns[__builtin_ctzll(left)];
 		uint64_t age_ns = topic_max(core->now_ns - closed_ns, is_new_host ? topic_join_margin_ns(core) : 0);
 		struct topic_notice notice = notice_of(core, age_ns, left & -left);
@@ -380,7 +378,6 @@ static void notify_new_subscriptions(struct topic_core *core, struct topic_peer 
 		notice.span_ns = is_new_host ? WEFT_NEVER : max_age_ns - age_ns;
 		weft__topic_loss_queue(core, peer, notice);
 	}
-	peer->loss.new_patterns = 0;
 }
 
 void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *peer)
@@ -388,8 +385,11 @@ void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *pe
 	/* A restarted bridge announces its sessions' patterns as it finds them. One of them may be stopped for good. */
 	bool is_searching = peer->status.flags && !topic_says(peer, TOPIC_STATUS_COMPLETE) &&
 			    peer->liveness.deadline_ns != WEFT_NEVER;
+	bool is_new_host = peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN;
 
-	notify_new_subscriptions(core, peer);
+	weft__topic_loss_notify_new(core, peer, peer->loss.new_patterns,
+				    is_new_host ? WEFT_NEVER : core->now_ns - peer->loss.current_ns);
+	peer->loss.new_patterns = 0;
 	if (peer->interest.version < topic_max(peer->status.version, 1) || is_searching)
 		return;
 	peer->loss.interest_state = TOPIC_INTEREST_CURRENT;

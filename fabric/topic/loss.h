@@ -14,7 +14,8 @@
 
 #include <weft_internal/replay_topics.h>
 
-#define TOPIC_LOSS_ANY UINT64_MAX /* the filter of unknown topics */
+#define TOPIC_LOSS_ANY UINT64_MAX               /* the filter of unknown topics */
+#define TOPIC_DETECTION_NS UINT64_C(5000000000) /* how long a host may be cut off before it counts as unreachable */
 
 /* Sends the peer a notice as soon as it can be reached. It merges with an older one. */
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter);
@@ -26,6 +27,9 @@ int weft__topic_loss_send_unrecorded(struct topic_core *core, struct topic_peer 
 void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter);
 /* The same for a bridge, about messages that were published on its host. span_ns: as in struct topic_notice. */
 void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t span_ns, uint64_t filter);
+/* Tells the host's subscriptions up to max_age_ns of the filter's publishers that have ended since. WEFT_NEVER: the host is new. */
+void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *peer, uint64_t filter,
+				 uint64_t max_age_ns);
 /* Extends the peer's pending notice to all older subscriptions. */
 void weft__topic_loss_widen(struct topic_core *core, struct topic_peer *peer);
 bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t number,
@@ -85,6 +89,13 @@ void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stre
 void weft__topic_stall_on_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern);
 /* Publishers of the filter's topics have ended, and may have had unknown subscribers on other hosts. */
 void weft__topic_stall_on_unmatched(struct topic_core *core, uint64_t filter);
+
+/* outage.c: this host has gained a pattern. */
+void weft__topic_outage_on_pattern(struct topic_core *core, const char *pattern);
+void weft__topic_outage_on_resume(struct topic_core *core, struct topic_peer *peer, bool has_restarted);
+/* Both for the optional end of a status. */
+void weft__topic_outage_encode(const struct topic_core *core, const struct topic_peer *peer, struct weft__encoder *out);
+void weft__topic_outage_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder in);
 
 static inline struct topic_peer *topic_find_bridge(const struct topic_core *core)
 {

@@ -190,6 +190,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 		set_deadline(core, peer, peer->liveness.grace_ns);
 	weft__topic_peer_set_state(peer, TOPIC_CONNECTED, has_restarted ? recovery : peer->state.recovery);
 	weft__topic_announce_reset(core, peer, has_restarted);
+	weft__topic_outage_on_resume(core, peer, has_restarted);
 	if (has_restarted) {
 		peer->status.had_rules = topic_has_rules(peer);
 		peer->status.flags = 0;
@@ -277,6 +278,7 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 		weft__topic_confirmation_update(core, has_recordings &&
 							      !(flags & (TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE)));
 	}
+	weft__topic_outage_receive(core, peer, *in);
 	if (flags & TOPIC_STATUS_QUERY)
 		topic_request(core, peer, TOPIC_DUE_STATUS);
 	weft__topic_peer_review(core, peer);

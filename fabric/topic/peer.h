@@ -115,6 +115,13 @@ struct topic_peer_stall {
 	bool has_ended;              /* the session ended during the stall */
 };
 
+/* outage.c: the last time that the host was unreachable. */
+struct topic_peer_outage {
+	uint64_t began_ns, ended_ns;
+	uint64_t patterns;    /* the filter of ours that it may have learned of late */
+	uint64_t received_id; /* of the last outage that it has reported */
+};
+
 /* Part of the transport's own struct, which zeroes it and sets the fields up to origin. */
 struct topic_peer {
 	const struct topic_transport *transport;
@@ -142,6 +149,7 @@ struct topic_peer {
 	struct topic_peer_window window;
 	struct topic_peer_loss loss;
 	struct topic_peer_stall stall;
+	struct topic_peer_outage outage;
 };
 
 struct topic_core;

@@ -419,6 +419,7 @@ struct topic_losses {
 	uint64_t restarted_ns;  /* the closed_ns of its predecessors' publishers */
 	bool has_new_session;
 	struct topic_notice for_sessions, for_hosts;  /* the newest, for the peers that it has yet to find */
+	uint64_t subscribed_ns[TOPIC_FILTER_BITS];    /* when this host last gained a pattern, for each bit, or 0 */
 	uint64_t closed_ns[TOPIC_FILTER_BITS];        /* when a local publisher last ended, for each bit; 0: none has */
 	uint64_t last_closed_ns;                      /* the latest of those */
 	void (*on_activity)(struct topic_core *core); /* after these have changed. May be NULL */

@@ -226,6 +226,51 @@ static void only_a_subscription_that_has_missed_a_publisher_in_a_partition_gets_
 	close_cluster();
 }
 
+static struct topic_peer *peer_of(unsigned int host, unsigned int other)
+{
+	return &weft__topic_host_find(&sim.hosts[host].hosts, weft_overlay_sim_id(sim.overlay, other))->peer;
+}
+
+/* As after a stall or a false death: the publisher's host notices the outage late, or never. */
+static void check_one_sided_outage(bool is_noticed_late)
+{
+	struct topic_subscription older, missing, unrelated, younger;
+	struct topic_core *bridge;
+
+	open_cluster();
+	bridge = &sim.hosts[ABSENT].bridge->core;
+	weft__topic_unsubscribe(&sim.hosts[ABSENT].session, &subscription);
+	subscribe(&subscription, "known");
+	subscribe(&older, "news.old");
+	weft__topic_peer_suspend(bridge, peer_of(ABSENT, 0));
+	run_for(1);
+	subscribe(&missing, "news.new");
+	subscribe(&unrelated, "unrelated.>");
+	publish("news.new", 1);
+	subscribe(&younger, "news.*");
+	run_for(30);
+	if (is_noticed_late) {
+		weft__topic_peer_suspend(&sim.hosts[0].bridge->core, peer_of(0, ABSENT));
+		weft__topic_peer_resume(&sim.hosts[0].bridge->core, peer_of(0, ABSENT), false);
+	}
+	weft__topic_peer_resume(bridge, peer_of(ABSENT, 0), false);
+	run_for(2);
+	CU_ASSERT_EQUAL(count_notices(&missing), 1);
+
+	/* A later status repeats the outage, which must not count again. */
+	publish("news.old", 1);
+	topic_request(bridge, peer_of(ABSENT, 0), TOPIC_DUE_STATUS);
+	run_for(2);
+	CU_ASSERT_EQUAL(notices + count_notices(&older) + count_notices(&unrelated) + count_notices(&younger), 0);
+	close_cluster();
+}
+
+static void a_subscription_from_a_one_sided_outage_gets_a_notice(void)
+{
+	check_one_sided_outage(false);
+	check_one_sided_outage(true);
+}
+
 static void a_weftd_that_has_never_known_it_spares_unrelated_subscriptions(void)
 {
 	struct topic_subscription unrelated;
@@ -282,6 +327,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(it_gets_a_notice_from_a_weftd_that_has_never_known_it),
 		SUITE_CASE(it_gets_no_notice_if_it_misses_nothing_unreported),
 		SUITE_CASE(only_a_subscription_that_has_missed_a_publisher_in_a_partition_gets_a_notice),
+		SUITE_CASE(a_subscription_from_a_one_sided_outage_gets_a_notice),
 		SUITE_CASE(a_weftd_that_has_never_known_it_spares_unrelated_subscriptions),
 		SUITE_CASE(it_gets_a_notice_if_a_publishing_host_never_returns),
 		SUITE_CASE(changes_of_interest_do_not_repeat_a_notice_to_an_old_host),
