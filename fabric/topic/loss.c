@@ -364,18 +364,17 @@ void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_pee
 	peer->loss.interest_state = TOPIC_INTEREST_OUTDATED;
 }
 
-void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *peer, uint64_t filter, uint64_t max_age_ns)
+void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *peer, uint64_t filter, uint64_t min_age_ns,
+				 uint64_t max_age_ns)
 {
-	bool is_new_host = max_age_ns == WEFT_NEVER;
-
 	for (uint64_t left = filter; left; left &= left - 1) {
 		uint64_t closed_ns = core->losses.closed_ns[__builtin_ctzll(left)];
-		uint64_t age_ns = topic_max(core->now_ns - closed_ns, is_new_host ? topic_join_margin_ns(core) : 0);
+		uint64_t age_ns = topic_max(core->now_ns - closed_ns, min_age_ns);
 		struct topic_notice notice = notice_of(core, age_ns, left & -left);
 
 		if (!closed_ns || age_ns > max_age_ns)
 			continue;
-		notice.span_ns = is_new_host ? WEFT_NEVER : max_age_ns - age_ns;
+		notice.span_ns = max_age_ns == WEFT_NEVER ? WEFT_NEVER : max_age_ns - age_ns;
 		weft__topic_loss_queue(core, peer, notice);
 	}
 }
@@ -387,7 +386,7 @@ void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *pe
 			    peer->liveness.deadline_ns != WEFT_NEVER;
 	bool is_new_host = peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN;
 
-	weft__topic_loss_notify_new(core, peer, peer->loss.new_patterns,
+	weft__topic_loss_notify_new(core, peer, peer->loss.new_patterns, is_new_host ? topic_join_margin_ns(core) : 0,
 				    is_new_host ? WEFT_NEVER : core->now_ns - peer->loss.current_ns);
 	peer->loss.new_patterns = 0;
 	if (peer->interest.version < topic_max(peer->status.version, 1) || is_searching)

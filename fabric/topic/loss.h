@@ -27,8 +27,8 @@ int weft__topic_loss_send_unrecorded(struct topic_core *core, struct topic_peer 
 void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter);
 /* The same for a bridge, about messages that were published on its host. span_ns: as in struct topic_notice. */
 void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t span_ns, uint64_t filter);
-/* Tells the host's subscriptions up to max_age_ns of the filter's publishers that have ended since. WEFT_NEVER: the host is new. */
-void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *peer, uint64_t filter,
+/* Tells the host's subscriptions within these ages of the filter's publishers that have ended since they opened. */
+void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *peer, uint64_t filter, uint64_t min_age_ns,
 				 uint64_t max_age_ns);
 /* Extends the peer's pending notice to all older subscriptions. */
 void weft__topic_loss_widen(struct topic_core *core, struct topic_peer *peer);

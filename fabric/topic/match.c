@@ -2,7 +2,7 @@
 /*
  * Gives streams their readers, when a stream or an interest comes or changes.
  */
-#include "topic/protocol.h"
+#include "topic/linger.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -65,6 +65,8 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		reader->awaited = topic_is_recovering(peer) && !topic_is_timed_out(peer) ? TOPIC_AWAITED_UNKNOWN : 0;
 		if (topic_is_undiscovered(peer) && stream->zone == TOPIC_ZONE_NONE)
 			reader->start = reader->cursor = 1;
+		if (stream->linger.state == TOPIC_LINGERING)
+			weft__topic_linger_on_reader(core, stream);
 	}
 	reader->has_primary = matching.has_primary;
 	reader->is_for_primary = matching.has_primary && !matching.has_subscriber;
@@ -90,6 +92,8 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 
 static void match(const struct matching *matching)
 {
+	if (topic_has_lingered(matching->stream) && !(matching->peer && topic_is_bridge(matching->peer)))
+		return;
 	if (matching->peer)
 		match_peer(matching->core, matching->stream, matching->peer);
 	else

@@ -78,6 +78,7 @@ static void attach(struct topic_core *core, struct topic_stream *stream, struct 
 	stream->live = topic_max(stream->live, start);
 	weft__topic_stream_set_state(core, stream, TOPIC_STREAM_RECEIVING, peer);
 	weft__topic_loss_on_attach(core, stream);
+	core->linger.has_received |= topic_is_bridge(peer);
 	topic_restart_acks(stream);
 	weft__topic_recording_match(core, stream);
 	if (core->is_bridge || stream->next != stream->end)

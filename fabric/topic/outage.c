@@ -38,17 +38,19 @@ void weft__topic_outage_encode(const struct topic_core *core, const struct topic
 		return;
 	weft__encode_uint(out, peer->outage.ended_ns, 8); /* serves as its id */
 	weft__encode_uint(out, core->now_ns - peer->outage.began_ns, 8);
+	weft__encode_uint(out, core->now_ns - peer->outage.ended_ns, 8);
 	weft__encode_uint(out, peer->outage.patterns, 8);
 }
 
 void weft__topic_outage_receive(struct topic_core *core, struct topic_peer *peer, struct weft__decoder in)
 {
-	uint64_t id = weft__decode_uint(&in, 8), age_ns = weft__decode_uint(&in, 8), filter = weft__decode_uint(&in, 8);
+	uint64_t id = weft__decode_uint(&in, 8), age_ns = weft__decode_uint(&in, 8);
+	uint64_t end_age_ns = weft__decode_uint(&in, 8), filter = weft__decode_uint(&in, 8);
 	/* A subscription from before the detection is known if the host has sent its interest since. */
 	uint64_t unheard_ns = topic_min(age_ns + TOPIC_DETECTION_NS, core->now_ns - peer->loss.current_ns);
 
 	if (in.failed || age_ns > INT64_MAX || peer->zone != TOPIC_ZONE_HOSTS || id == peer->outage.received_id)
 		return;
 	peer->outage.received_id = id;
-	weft__topic_loss_notify_new(core, peer, filter, topic_max(age_ns, unheard_ns));
+	weft__topic_loss_notify_new(core, peer, filter, end_age_ns, topic_max(age_ns, unheard_ns));
 }

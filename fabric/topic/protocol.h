@@ -135,6 +135,7 @@ struct topic_stream *weft__topic_stream_find(struct topic_core *core, uint64_t i
 /* -WEFT_ENOSPC, -WEFT_ENOMEM. */
 int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *topic, bool may_exceed_limit,
 			    struct topic_stream **out);
+void weft__topic_stream_close(struct topic_core *core, struct topic_stream *stream);
 /* Its upstream is gone. */
 void weft__topic_stream_detach(struct topic_core *core, struct topic_stream *stream);
 /* Drops what no blocking reader needs until the queue has room. False: it stays full. */

@@ -9,6 +9,8 @@
  *
  * One commit of a recording acknowledges what the stream has sent during a commit's delay, which is its bandwidth-delay product.
  * An adaptive window is a multiple of that. Publishers that share a primary share its blocks, so their windows stay small.
+ * It shrinks by 512 KiB for each commit, and exceeds 2 MiB only while every hop to a blocking subscriber confirms the offer's flag.
+ * The limit of 4,096 messages stays, because a new primary asks for no more history than that.
  */
 #include "topic/protocol.h"
 

@@ -5,13 +5,15 @@
 #include "topic/session.h"
 
 #include "topic/connection.h"
+#include "topic/linger.h"
 
 #include <stdio.h>
 #include <unistd.h>
 #include <weft/opts.h>
 
-#define PAUSE_MS 1              /* without a call, before the progress thread takes over */
-#define POLL_NS UINT64_C(50000) /* calls that need not wait still turn the worker this often */
+#define PAUSE_MS 1                          /* without a call, before the progress thread takes over */
+#define POLL_NS UINT64_C(50000)             /* calls that need not wait still turn the worker this often */
+#define PATTERN_WAIT_NS UINT64_C(100000000) /* shorter than TOPIC_LINGER_NS, since it delays a program's exit */
 
 void weft__topic_enter_own(struct weft_topics *topics)
 {
@@ -191,9 +193,44 @@ static bool is_all_delivered(const void *argument)
 
 	/* A stream without a publisher is freed as soon as it is delivered. */
 	WEFT_LIST_FOR_EACH(at, &core->streams)
-		if (TOPIC_STREAM(at)->zone == TOPIC_ZONE_NONE)
+		if (TOPIC_STREAM(at)->zone == TOPIC_ZONE_NONE && !topic_has_lingered(TOPIC_STREAM(at)))
 			return false;
 	return true;
+}
+
+static bool has_no_lingering_stream(const void *argument)
+{
+	const struct topic_core *core = argument;
+
+	return !core->linger.count;
+}
+
+static bool has_no_late_offer(const void *argument)
+{
+	const struct topic_core *core = argument;
+
+	WEFT_LIST_FOR_EACH(at, &core->streams)
+		if (topic_has_lingered(TOPIC_STREAM(at)))
+			return false;
+	return true;
+}
+
+static int wait_until(struct weft_topics *topics, uint64_t deadline_ns, bool (*is_done)(const void *core))
+{
+	return weft__topic_wait(topics, weft__topic_timeout(topics, deadline_ns), is_done, &topics->endpoint.core);
+}
+
+/* A late offer may be for a subscriber that is owed nothing, so its wait is bounded and cannot fail. */
+static int drain(struct weft_topics *topics, uint64_t deadline_ns)
+{
+	const struct topic_linger *linger = &topics->endpoint.core.linger;
+	int rc = wait_until(topics, deadline_ns, is_all_delivered);
+
+	if (rc < 0 || !linger->last_ns || weft_worker_in_callback(topics->endpoint.worker))
+		return rc;
+	(void)wait_until(topics, topic_min(deadline_ns, linger->last_ns + PATTERN_WAIT_NS), has_no_lingering_stream);
+	(void)wait_until(topics, topic_min(deadline_ns, linger->last_ns + TOPIC_LINGER_NS), has_no_late_offer);
+	return wait_until(topics, deadline_ns, is_all_delivered); /* a callback may have published meanwhile */
 }
 
 /* True: it has set the last error. */
@@ -210,8 +247,7 @@ int weft_topics_drain(struct weft_topics *topics, uint64_t deadline_ns)
 	int rc;
 
 	topic_enter(topics);
-	rc = weft__topic_wait(topics, weft__topic_timeout(topics, deadline_ns), is_all_delivered,
-			      &topics->endpoint.core);
+	rc = drain(topics, deadline_ns);
 	if (rc == -WEFT_ETIMEDOUT && !explain_recording(&topics->endpoint.core))
 		weft_set_error_static(WEFT_ETIMEDOUT, "topics: a publisher is open, or a subscriber lacks messages");
 	return topic_leave(topics, rc);
@@ -225,7 +261,7 @@ uint64_t weft_topics_pending(struct weft_topics *topics)
 	WEFT_LIST_FOR_EACH(at, &topics->endpoint.core.streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 
-		if (stream->zone != TOPIC_ZONE_NONE)
+		if (stream->zone != TOPIC_ZONE_NONE || topic_has_lingered(stream))
 			continue;
 		count += topic_awaits_recorders(stream) ? stream->next - stream->recording.end : 0;
 		WEFT_LIST_FOR_EACH(link, &stream->readers) {
@@ -258,7 +294,7 @@ int weft_topics_close(struct weft_topics **topics_ptr)
 		weft__topic_subscriber_free(WEFT_CONTAINER_OF(at, struct weft_subscriber, subscription.link));
 	WEFT_LIST_FOR_EACH(at, &topics->publishers)
 		weft__topic_publisher_free(WEFT_CONTAINER_OF(at, struct weft_publisher, link));
-	rc = weft__topic_wait(topics, topics->linger_ns, is_all_delivered, core);
+	rc = drain(topics, topic_after(weft_worker_renew_now(topics->endpoint.worker), topics->linger_ns));
 	if (rc < 0 && explain_recording(core))
 		snprintf(why, sizeof why, "%s", weft_last_error());
 	has_undelivered = core->has_undelivered;

@@ -2,6 +2,7 @@
 /*
  * The life of streams and their readers.
  */
+#include "topic/linger.h"
 #include "topic/loss.h"
 
 #define IDLE_STREAMS_MAX 16384u
@@ -31,6 +32,7 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	weft_list_init(&core->published.holders);
 	weft_list_init(&core->received.holders);
 	weft_list_init(&core->starved);
+	weft_list_init(&core->linger.streams);
 	weft_random_seed(&core->random, seed);
 	weft__topic_index_init(&core->index, weft_random_next(&core->random));
 	core->tombstones.key = core->index.by_token.key[1];
@@ -127,7 +129,7 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	size_t topic_bytes = strlen(topic) + 1;
 	struct topic_stream *stream;
 
-	if (core->by_id.count - core->idle_count >= core->limits.streams && !may_exceed_limit)
+	if (core->by_id.count - core->idle_count - core->linger.count >= core->limits.streams && !may_exceed_limit)
 		return weft_set_error(WEFT_ENOSPC, "topic \"%s\": a session handles at most %u publishers at once",
 				      topic, core->limits.streams);
 	stream = calloc(1, sizeof *stream + topic_bytes);
@@ -153,7 +155,7 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	return 0;
 }
 
-static void stream_close(struct topic_core *core, struct topic_stream *stream)
+void weft__topic_stream_close(struct topic_core *core, struct topic_stream *stream)
 {
 	if (core->on_stream)
 		core->on_stream(core, stream, false);
@@ -183,8 +185,9 @@ static void stream_close(struct topic_core *core, struct topic_stream *stream)
 void weft__topic_core_fini(struct topic_core *core)
 {
 	WEFT_ASSERT(weft_list_empty(&core->peers) && weft_list_empty(&core->subscriptions));
+	weft__topic_linger_expire(core, WEFT_NEVER);
 	WEFT_LIST_FOR_EACH(at, &core->streams)
-		stream_close(core, TOPIC_STREAM(at));
+		weft__topic_stream_close(core, TOPIC_STREAM(at));
 	weft_hash_table_fini(&core->by_id, NULL);
 	weft_hash_table_fini(&core->relays, NULL);
 	weft__topic_tombstones_free(core);
@@ -328,7 +331,7 @@ static void retire(struct topic_core *core, struct topic_stream *stream)
 	if (core->is_bridge ? is_full && (stream->owed || !stream->end)
 			    : (weft_list_empty(&stream->readers) || (is_full && are_level)) &&
 				      weft__topic_tombstone_add(core, stream))
-		stream_close(core, stream);
+		weft__topic_stream_close(core, stream);
 	else if (stream->state != TOPIC_STREAM_IDLE)
 		weft__topic_stream_set_state(core, stream, TOPIC_STREAM_IDLE, NULL);
 }
@@ -363,10 +366,10 @@ static void poll_published(struct topic_core *core, struct topic_stream *stream)
 	if (topic_awaits_check(stream) || topic_is_confirming(stream) || stream->state == TOPIC_STREAM_PUBLISHING ||
 	    !weft_list_empty(&stream->readers) || topic_is_awaited(core, stream) || topic_awaits_recorders(stream))
 		return;
-	core->has_undelivered |= (stream->owed || topic_is_unchecked(stream) || topic_is_unconfirmed(stream)) &&
-				 stream->state != TOPIC_STREAM_FAILED;
-	core->has_denied |= (topic_is_denied(stream) || stream->check == TOPIC_CHECK_DENIED) &&
-			    stream->state != TOPIC_STREAM_FAILED;
+	if (stream->state != TOPIC_STREAM_FAILED && !topic_has_lingered(stream)) {
+		core->has_undelivered |= stream->owed || topic_is_unchecked(stream) || topic_is_unconfirmed(stream);
+		core->has_denied |= topic_is_denied(stream) || stream->check == TOPIC_CHECK_DENIED;
+	}
 	if (stream->obstacle == TOPIC_UNREACHED && !stream->owed)
 		weft_log(
 			WEFT_LOG_WARN, "fallback",
@@ -378,11 +381,13 @@ static void poll_published(struct topic_core *core, struct topic_stream *stream)
 	weft__topic_loss_on_finish(core, stream);
 	if (core->on_finished)
 		core->on_finished(core, stream);
-	stream_close(core, stream);
+	if (!weft__topic_linger_begin(core, stream))
+		weft__topic_stream_close(core, stream);
 }
 
 static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 {
+	WEFT_DASSERT(stream->linger.state != TOPIC_LINGERING);
 	weft_list_remove(&stream->in_waiting); /* whatever it still waits for puts it back */
 	/* The end may be known long before the last message arrives, and readers get their time from then on. */
 	if (!stream->polled_end && stream->next == stream->end)
@@ -417,7 +422,7 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 	if (stream->upstream)
 		return;
 	if (core->is_bridge && weft_list_empty(&stream->readers))
-		stream_close(core, stream);
+		weft__topic_stream_close(core, stream);
 	else if (!core->is_bridge || weft__topic_stream_acked(stream, false) == UINT64_MAX)
 		retire(core, stream);
 }
@@ -465,6 +470,8 @@ unsigned int weft__topic_poll(struct topic_core *core)
 	if (weft_list_empty(&core->waiting) && weft_list_empty(&core->starved) && !core->is_interest_blocked &&
 	    !core->close_count)
 		core->deadline_ns = core->peers_deadline_ns;
+	if (core->linger.count)
+		weft__topic_linger_expire(core, core->now_ns);
 	weft__topic_memory_poll(core);
 	return count;
 }

@@ -151,6 +151,13 @@ struct topic_stream_heap {
 	uint64_t acked; /* where its slowest reader stood when that was counted */
 };
 
+/* linger.c: of a stream that is published here. */
+struct topic_stream_linger {
+	enum { TOPIC_NOT_LINGERED, TOPIC_LINGERING, TOPIC_OFFERED_LATE } state;
+	uint64_t since_ns;
+	size_t bytes; /* its share of the limit */
+};
+
 /* The files in tree/ */
 struct topic_stream_fan_out {
 	struct topic_trees *trees;                                        /* at the origin; or NULL */
@@ -206,6 +213,7 @@ struct topic_stream {
 	struct topic_stream_confirmation confirmation;
 	struct topic_stream_budget budget;
 	struct topic_stream_heap heap;
+	struct topic_stream_linger linger;
 	struct topic_stream_fan_out fan_out;
 	char topic[];
 };
@@ -230,6 +238,11 @@ static inline bool topic_uses_trees(const struct topic_stream *stream)
 		WEFT_LIST_FOR_EACH(at, &stream->readers)
 			is_used |= WEFT_CONTAINER_OF(at, struct topic_reader, link)->tree.is_used;
 	return is_used;
+}
+
+static inline bool topic_has_lingered(const struct topic_stream *stream)
+{
+	return stream->linger.state != TOPIC_NOT_LINGERED;
 }
 
 static inline bool topic_awaits_check(const struct topic_stream *stream)

@@ -8,8 +8,14 @@ void weft__topic_loss_on_close(struct topic_core *core, const struct topic_reade
 {
 	const struct topic_stream *stream = reader->stream;
 
+	if (reader->peer->state.contact != TOPIC_GONE)
+		return;
+	/* A late offer is for the subscriptions that are older than the publisher, whose close can no longer fail. */
+	if (topic_has_lingered(stream))
+		weft__topic_loss_notify(core, reader->peer, core->now_ns - stream->opened_ns,
+					weft__topic_loss_filter(stream->topic));
 	/* The hosts that have had a stream from a session's bridge notice its loss themselves. */
-	if (reader->peer->state.contact != TOPIC_GONE || (!core->is_bridge && reader->has_answered))
+	if (!core->is_bridge && reader->has_answered)
 		return;
 	if (!reader->is_closing && !reader->is_for_primary && !weft__is_replay_topic(stream->topic) &&
 	    (!stream->end || topic_max(reader->acked, reader->start) < stream->end))

@@ -430,6 +430,14 @@ struct topic_stall {
 	uint64_t began_ns, ended_ns;
 };
 
+/* linger.c */
+struct topic_linger {
+	struct weft_list streams; /* the oldest first */
+	size_t count, bytes;
+	uint64_t last_ns;  /* when a stream last began to linger, or was offered late; 0: none has */
+	bool has_received; /* a stream from the bridge */
+};
+
 struct topic_core {
 	struct weft_worker *worker; /* for its loans, and the time of a burst */
 	uint64_t now_ns;            /* the caller sets it before each call */
@@ -469,6 +477,7 @@ struct topic_core {
 	struct topic_list_state list;
 	struct topic_losses losses;
 	struct topic_stall stall;
+	struct topic_linger linger;
 	uint64_t session_id; /* tells this session from an earlier one on its node */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */

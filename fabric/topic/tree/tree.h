@@ -5,7 +5,9 @@
  *
  * The trees only carry data and speed up acknowledgements. The origin, which is the publisher's weftd, keeps its reader for each
  * member, and with it offers, subscriber counts, receipts and reports of loss. Nothing is retransmitted within a pair of trees:
- * after any fault the origin builds a new pair, which starts at the first message that a member lacks.
+ * after any fault the origin builds a new pair, which starts at the first message that a member lacks, and so repeats up to one window.
+ * A relay that was a full hop would have to hand its state over whenever the trees change, and its own slow subscribers would hold up
+ * its children.
  */
 #ifndef WEFT_TOPIC_TREE_H
 #define WEFT_TOPIC_TREE_H

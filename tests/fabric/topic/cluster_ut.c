@@ -2,6 +2,7 @@
 /*
  * The guarantees of topics on a simulated cluster (cluster_sim.h) under random faults, checked after each step. Publishers come and
  * go on all hosts. Each host has a blocking subscriber; one also has a subscriber that drops, and one a subscriber that stalls.
+ * WEFT_TEST_RUNS gives the number of seeds. The bridges have no data workers; tree_ut checks the trees.
  */
 #include "cluster_sim.h"
 #include "suite.h"
