@@ -75,6 +75,7 @@ def test_a_backend_for_each_device_falls_back_without_a_cxx_compiler(hosts, env,
 def test_64_groups_take_no_descriptors_and_little_memory(hosts, env):
     ranks = start_ranks([*hosts, hosts[0]], env, "many_groups")
     assert passed(ranks) == [(0, 1)] * 3
+    assert not any("may lack" in rank.stderr for rank in ranks)
 
 
 def test_a_rank_needs_one_udp_port(hosts, env):
@@ -245,7 +246,9 @@ def test_a_model_trains_as_on_gloo_under_torchrun_on_two_hosts(hosts, env):
                                               ("exit_with_pending_collective", 4), ("exit_before_destroy", 4),
                                               ("exit_with_empty_message", 1)])
 def test_a_rank_that_fails_raises_an_error_on_the_other(hosts, env, scenario, status):
-    assert passed(start_ranks(hosts, env, scenario)) == [(0, 1), (status, 0)]
+    ranks = start_ranks(hosts, env, scenario)
+    assert passed(ranks) == [(0, 1), (status, 0)]
+    assert "may lack this rank's last data" in ranks[0].stderr
 
 
 @pytest.mark.parametrize("layout", [(0, 0, 0), (0, 1, 0)])

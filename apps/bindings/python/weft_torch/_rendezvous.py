@@ -4,6 +4,7 @@
 Each rank also offers the jobs that it has open. If all offer the same one, they open a group of that job instead, which
 shares its node. Offers go into the unused half of the first record, where ranks with an older weft send zeros.
 """
+import logging
 import os
 import struct
 import threading
@@ -13,6 +14,8 @@ from datetime import timedelta
 from typing import Any
 
 from weft._base import check, deadline, ffi, lib, options
+
+from ._work import backend_error
 
 _NONCE_BYTES = 16
 _POLL_MAX_S = 0.1
@@ -55,7 +58,9 @@ os.register_at_fork(after_in_child=_roots.clear)
 
 
 def _close(job: Any) -> None:
-    lib.weft_job_close(ffi.new("struct weft_job **", job))  # each operation has reported its own error
+    """It does not raise, because programs destroy a failed group in order to recover."""
+    if lib.weft_job_close(ffi.new("struct weft_job **", job)) < 0:
+        logging.getLogger(__package__).warning("%s; other ranks may lack this rank's last data", backend_error())
 
 
 class _Exchange:
