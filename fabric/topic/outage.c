@@ -52,5 +52,9 @@ void weft__topic_outage_receive(struct topic_core *core, struct topic_peer *peer
 	if (in.failed || age_ns > INT64_MAX || peer->zone != TOPIC_ZONE_HOSTS || id == peer->outage.received_id)
 		return;
 	peer->outage.received_id = id;
+	/* The interest markers (absent.c) cover the publishers of a previous bridge. */
+	for (unsigned int bit = 0; bit < TOPIC_FILTER_BITS; bit++)
+		if (core->losses.closed_ns[bit] <= core->losses.restarted_ns)
+			filter &= ~(UINT64_C(1) << bit);
 	weft__topic_loss_notify_new(core, peer, filter, end_age_ns, topic_max(age_ns, unheard_ns));
 }

@@ -246,6 +246,9 @@ static void check_one_sided_outage(bool is_noticed_late)
 	run_for(1);
 	subscribe(&missing, "news.new");
 	subscribe(&unrelated, "unrelated.>");
+	if (!is_noticed_late) /* the publishers of a previous weftd count as ended when the next one starts */
+		weft__topic_loss_on_restart(&sim.hosts[0].bridge->core, weft__topic_loss_filter("unrelated"));
+	run_for(1);
 	publish("news.new", 1);
 	subscribe(&younger, "news.*");
 	run_for(30);
