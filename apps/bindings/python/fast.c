@@ -136,7 +136,7 @@ static void remove_first(PyObject *queue)
 static struct py_event *promote_next(PyObject *queue, struct py_event *oldest)
 {
 	struct weft_call *next = oldest->call ? weft_call_next(oldest->call) : NULL;
-	struct py_event *request, *first;
+	struct py_event *request = NULL, *first;
 	Py_ssize_t last, index = 0;
 	PyObject *address, *result;
 
