@@ -8,6 +8,8 @@ import pytest
 from harness import BUILD
 from topic_helpers import subscribe
 
+pytestmark = pytest.mark.full
+
 ENV = {"PYTHONPATH": str(BUILD / "apps/bindings/python")}
 LINGER_BYTES = 16 << 20
 SERVE = """
@@ -39,7 +41,6 @@ with weft.Node() as node, node.subscribe("request") as requests:
 """
 
 
-@pytest.mark.full
 def test_replies_are_delivered_although_requests_race_with_their_subscriptions(cluster):
     first, second = cluster.up(2, voters=1)
     first.start("/usr/bin/python3", "-c", SERVE, env=ENV, stdin=subprocess.PIPE)
