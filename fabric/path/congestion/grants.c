@@ -50,7 +50,10 @@ static bool comes_before(const struct weft__incoming *one, const struct weft__in
 /* The bytes for which it has a buffer, and that no subflow carries. */
 static uint64_t room(const struct weft__incoming *incoming)
 {
-	return incoming->waits ? incoming->room_bytes : incoming->own_bytes;
+	uint64_t bytes = incoming->waits ? incoming->room_bytes : incoming->own_bytes;
+
+	/* With more granted before the retransmission, one lost packet would cost a second copy of the whole message. */
+	return weft__incoming_start_is_late(incoming) ? MIN(bytes, WEFT__OFFER_MOST_BYTES) : bytes;
 }
 
 static struct weft__incoming *wanting_at(const struct weft_list *link)

@@ -102,10 +102,20 @@ static bool is_to_offer(const struct weft__incoming *incoming)
 	return !incoming->offered && above_bytes && incoming->total_bytes > above_bytes;
 }
 
+static bool has_start(const struct weft__incoming *incoming)
+{
+	return incoming->has_head && incoming->base_bytes >= WEFT__OFFER_LEAST_BYTES;
+}
+
 static bool is_ripe(const struct weft__incoming *incoming)
 {
-	return is_to_offer(incoming) && incoming->has_head && incoming->base_bytes >= WEFT__OFFER_LEAST_BYTES &&
-	       incoming->received_bytes <= WEFT__OFFER_MOST_BYTES;
+	return is_to_offer(incoming) && has_start(incoming) && incoming->received_bytes <= WEFT__OFFER_MOST_BYTES;
+}
+
+bool weft__incoming_start_is_late(const struct weft__incoming *incoming)
+{
+	return !has_start(incoming) && incoming->reached_bytes >= WEFT__OFFER_LEAST_BYTES && is_to_offer(incoming) &&
+	       incoming->granted_bytes <= WEFT__OFFER_MOST_BYTES;
 }
 
 /* The message is complete, or is being dropped. */
@@ -237,6 +247,7 @@ static int take_head(struct weft__incoming *incoming, const struct weft__frame *
 	/* An empty one is whole with its head: no chunk comes that would ask for room. */
 	if (!incoming->total_bytes && !weft__reassembly_reserve_unscheduled(incoming))
 		return 0;
+	weft__path_port(incoming->path)->grants.due |= weft__incoming_start_is_late(incoming);
 	incoming->has_head = true;
 	incoming->meta = frame->meta;
 	incoming->head_len_bytes = frame->len_bytes;

@@ -92,6 +92,8 @@ void weft__incoming_complete(struct weft__incoming *incoming);
 void weft__incoming_free(struct weft__incoming *incoming);
 /* That message if it is complete, or NULL. */
 struct weft__incoming *weft__incoming_whole(struct weft__path *path, uint8_t stream, uint32_t sequence);
+/* Whether later chunks have overtaken its start, and it can still be offered once that arrives. */
+bool weft__incoming_start_is_late(const struct weft__incoming *incoming);
 /* Offers the stream's next message, which is incomplete, if enough of it has arrived. */
 void weft__incoming_offer(struct weft__path *path, uint8_t stream);
 struct weft_rx_frame weft__incoming_frame(const struct weft__incoming *incoming);
