@@ -49,3 +49,4 @@ def test_mpi_finalize_waits_for_a_stopped_rank_to_take_its_messages_but_not_for_
     launcher = a.start(*mpirun([a, b], scenes, "backlog"), env={**settings(a), "WEFT_PEER_TIMEOUT": "600s"})
     time.sleep(60)
     assert launcher.popen.poll() is None and launcher.popen.wait(120) == 0
+    launcher.expect("finalizing with messages unsent")

@@ -308,6 +308,8 @@ static void finish_backlog(void)
 		wompi_poll();
 		weft_worker_turn(wompi.worker, weft_worker_now(wompi.worker) + SECOND / 10000);
 	}
+	if (!weft_list_empty(&wompi.backlog))
+		weft_log_print("weft-fi: finalizing with messages unsent: a rank has stopped receiving");
 }
 
 static void close_node(void)
