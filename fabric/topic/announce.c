@@ -3,6 +3,7 @@
  * Tells peers which patterns we want. A peer that has the previous version gets only the changes. Any other gets the whole
  * list, which also repairs a loss.
  */
+#include "topic/barrier.h"
 #include "topic/loss.h"
 
 #include <weft/hash.h>
@@ -420,6 +421,8 @@ void weft__topic_interest_poll(struct topic_core *core)
 	}
 	WEFT_LIST_FOR_EACH(at, &core->groups)
 		forget_changes(GROUP(at));
+	if (core->is_interest_stale && core->is_bridge && !core->data_worker)
+		weft__topic_barrier_on_announce(core);
 	core->is_interest_stale = core->is_interest_due = false;
 	if (!is_done)
 		core->deadline_ns = topic_min(core->deadline_ns, core->now_ns + TOPIC_HEARTBEAT_NS);

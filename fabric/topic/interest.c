@@ -2,6 +2,7 @@
 /*
  * The patterns that peers and subscriptions want.
  */
+#include "topic/barrier.h"
 #include "topic/loss.h"
 
 #include <weft_internal/replay_topics.h>
@@ -245,6 +246,7 @@ bool weft__topic_interest_receive(struct topic_core *core, struct topic_peer *pe
 	WEFT_LIST_FOR_EACH(at, &peer->interests)
 		if (OF_PEER(at)->version != version)
 			update(core, OF_PEER(at), TOPIC_DEMAND_NONE);
+	weft__topic_barrier_on_interest(core, peer);
 	peer->interest.version = version;
 	weft__topic_peer_review(core, peer);
 	return true;
@@ -269,6 +271,7 @@ bool weft__topic_changes_receive(struct topic_core *core, struct topic_peer *pee
 	while (decode_pattern(in, &demand, pattern))
 		if (!receive_pattern(core, peer, version, pattern, demand_of_kind(demand)))
 			return true;
+	weft__topic_barrier_on_interest(core, peer);
 	peer->interest.version = version;
 	weft__topic_peer_review(core, peer);
 	return true;

@@ -122,6 +122,11 @@ struct topic_peer_outage {
 	uint64_t received_id; /* of the last outage that it has reported */
 };
 
+/* barrier.c */
+struct topic_peer_barrier {
+	uint64_t propagated_version; /* of its interest, as far as a bridge has passed that on */
+};
+
 /* Part of the transport's own struct, which zeroes it and sets the fields up to origin. */
 struct topic_peer {
 	const struct topic_transport *transport;
@@ -150,6 +155,7 @@ struct topic_peer {
 	struct topic_peer_loss loss;
 	struct topic_peer_stall stall;
 	struct topic_peer_outage outage;
+	struct topic_peer_barrier barrier;
 };
 
 struct topic_core;

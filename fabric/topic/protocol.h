@@ -79,7 +79,7 @@ void weft__topic_interest_match(struct topic_core *core, const struct topic_inte
 
 /* ---- state.c ---- */
 
-/* upstream: for TOPIC_STREAM_RECEIVING and _UNCONFIRMED; else NULL. */
+/* upstream: for TOPIC_STREAM_RECEIVING, _UNCONFIRMED and _WITHDRAWN; else NULL. */
 void weft__topic_stream_set_state(struct topic_core *core, struct topic_stream *stream, enum topic_stream_state state,
 				  struct topic_peer *upstream);
 void weft__topic_stream_set_obstacle(struct topic_stream *stream, enum topic_obstacle obstacle);
@@ -236,15 +236,20 @@ void weft__topic_send_now(struct topic_core *core, struct topic_stream *stream);
 size_t weft__topic_first_offer(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer);
 /* Leaves the end and the newest messages of a stream with a peer that has never answered. */
 void weft__topic_leave_tail(struct topic_core *core, struct topic_stream *stream, struct topic_peer *peer);
+/* Its peer wants to continue there. */
+void weft__topic_reader_seek(struct topic_reader *reader, uint64_t sequence, uint32_t offset);
+void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream);
+
+/* ---- close.c ---- */
+
 /* False: the transport took nothing. */
 bool weft__topic_send_close(struct topic_core *core, struct topic_route route, uint64_t id);
 /* The same for a stream that has no reader to try again. The peer would otherwise keep the stream for ever. */
 void weft__topic_queue_close(struct topic_core *core, struct topic_route route, uint64_t id);
 void weft__topic_closes_send(struct topic_core *core);
 void weft__topic_closes_free(struct topic_core *core, struct topic_peer *peer);
-/* Its peer wants to continue there. */
-void weft__topic_reader_seek(struct topic_reader *reader, uint64_t sequence, uint32_t offset);
-void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_close_receive(struct topic_core *core, struct topic_stream *stream, uint64_t reason);
+void weft__topic_withdrawn_poll(struct topic_core *core, struct topic_stream *stream);
 
 /* ---- offer.c ---- */
 

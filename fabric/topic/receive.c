@@ -3,6 +3,7 @@
  * The receiving side of a hop. Only the next message in sequence is accepted; anything later is dropped and asked for again.
  * A seek makes the sender repeat all that it has in flight, so it is sent only when something is really missing.
  */
+#include "topic/barrier.h"
 #include "topic/loss.h"
 
 #define SEEK_INTERVAL_NS UINT64_C(20000000)
@@ -246,7 +247,10 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 	case TOPIC_CLOSE:
 		stream = stream_from(core, peer, id, 0);
 		if (stream)
-			weft__topic_stream_detach(core, stream);
+			weft__topic_close_receive(core, stream, sequence);
+		return true;
+	case TOPIC_BARRIER:
+		weft__topic_barrier_receive(core, peer, id, sequence);
 		return true;
 	case TOPIC_OFFER:
 		return weft__topic_offer_receive(core, peer, id, sequence, in);

@@ -2,10 +2,12 @@
 /*
  * Starting and stopping the shards, and keeping their peers in step with those of the mesh's thread.
  */
+#include "topic/barrier.h"
 #include "topic/bridge.h"
 
 #include <stdio.h>
 #include <unistd.h>
+#include <weft/hash.h>
 
 #define PENDING_LIMIT_BYTES ((size_t)64 << 20)
 
@@ -181,6 +183,48 @@ static void exchange_with_shards(struct topic_endpoint *endpoint)
 	tell(bridge, &(struct topic_task){.run = on_completeness, .value = bridge->is_incomplete}, NULL, 0);
 }
 
+/* ---- versions of the interest, for barriers ---- */
+
+#define GROUP(at) WEFT_CONTAINER_OF(at, struct topic_group, link)
+
+/* Names a group on every thread. */
+static uint64_t group_key(const struct topic_group *group)
+{
+	uint64_t key = (uint64_t)group->zone << 32 | group->uid;
+
+	for (unsigned int i = 0; i < group->allowed_count; i++)
+		key = weft_hash_u64(key + 1) ^ group->allowed_uids[i];
+	return key;
+}
+
+/* The task's data is each group's key and version. */
+static void on_versions(struct topic_shard *shard, const struct topic_task *task)
+{
+	struct weft__decoder in = {task->data, task->len_bytes, false};
+
+	while (in.left_bytes && !in.failed) {
+		uint64_t key = weft__decode_uint(&in, 8), version = weft__decode_uint(&in, 8);
+
+		WEFT_LIST_FOR_EACH(at, &shard->endpoint.core.groups)
+			if (group_key(GROUP(at)) == key)
+				GROUP(at)->announced_version = version;
+	}
+	weft__topic_barrier_on_announce(&shard->endpoint.core);
+}
+
+/* The task follows those of the frames that these versions cover. */
+static void tell_versions(struct topic_core *core)
+{
+	struct weft__encoder out = WEFT__ENCODER(core->frame);
+
+	WEFT_LIST_FOR_EACH(at, &core->groups) {
+		weft__encode_uint(&out, group_key(GROUP(at)), 8);
+		weft__encode_uint(&out, GROUP(at)->version, 8);
+	}
+	tell(WEFT_CONTAINER_OF(core, struct weft_topic_bridge, endpoint.core), &(struct topic_task){.run = on_versions},
+	     out.buffer, out.len_bytes);
+}
+
 /* ---- starting and stopping ---- */
 
 /* Peers may have been told of an interest already, so it must count in what this poll acknowledges. */
@@ -232,6 +276,7 @@ int weft__topic_shards_open(struct weft_topic_bridge *bridge, struct weft_worker
 	bridge->shard_count = count;
 	bridge->pending_limit_bytes = PENDING_LIMIT_BYTES;
 	bridge->endpoint.prepare = exchange_with_shards;
+	bridge->endpoint.core.barriers.on_announce = tell_versions;
 	rc = weft__topic_direct_open(bridge);
 	for (unsigned int i = 0; i < count; i++) {
 		struct topic_shard *shard = &bridge->shards[i];

@@ -10,19 +10,20 @@
 void weft__topic_stream_set_state(struct topic_core *core, struct topic_stream *stream, enum topic_stream_state state,
 				  struct topic_peer *upstream)
 {
-	static const uint8_t transitions[] = {
+	static const uint16_t transitions[] = {
 		[TOPIC_STREAM_NEW] = TO(PUBLISHING) | TO(RECEIVING),
 		[TOPIC_STREAM_PUBLISHING] = TO(CLOSING) | TO(FAILED),
 		[TOPIC_STREAM_CLOSING] = 0,
 		[TOPIC_STREAM_FAILED] = 0,
-		[TOPIC_STREAM_RECEIVING] = TO(RECEIVING) | TO(UNCONFIRMED) | TO(ORPHANED),
+		[TOPIC_STREAM_RECEIVING] = TO(RECEIVING) | TO(UNCONFIRMED) | TO(WITHDRAWN) | TO(ORPHANED),
 		[TOPIC_STREAM_UNCONFIRMED] = TO(RECEIVING) | TO(UNCONFIRMED) | TO(ORPHANED),
+		[TOPIC_STREAM_WITHDRAWN] = TO(RECEIVING) | TO(UNCONFIRMED) | TO(WITHDRAWN) | TO(ORPHANED),
 		[TOPIC_STREAM_ORPHANED] = TO(RECEIVING) | TO(IDLE),
 		[TOPIC_STREAM_IDLE] = TO(RECEIVING) | TO(ORPHANED),
 	};
 
 	WEFT_ASSERT(transitions[stream->state] & 1u << state);
-	WEFT_ASSERT(!upstream == (state != TOPIC_STREAM_RECEIVING && state != TOPIC_STREAM_UNCONFIRMED));
+	WEFT_ASSERT(!upstream == !((TO(RECEIVING) | TO(UNCONFIRMED) | TO(WITHDRAWN)) & 1u << state));
 	WEFT_ASSERT(state != TOPIC_STREAM_IDLE || !stream->queue.count);
 	WEFT_ASSERT(stream->end || (state != TOPIC_STREAM_CLOSING && state != TOPIC_STREAM_FAILED));
 	core->idle_count -= stream->state == TOPIC_STREAM_IDLE;

@@ -2,6 +2,7 @@
 /*
  * The life of streams and their readers.
  */
+#include "topic/barrier.h"
 #include "topic/linger.h"
 #include "topic/loss.h"
 
@@ -33,6 +34,7 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	weft_list_init(&core->received.holders);
 	weft_list_init(&core->starved);
 	weft_list_init(&core->linger.streams);
+	weft_list_init(&core->barriers.streams);
 	weft_random_seed(&core->random, seed);
 	weft__topic_index_init(&core->index, weft_random_next(&core->random));
 	core->tombstones.key = core->index.by_token.key[1];
@@ -146,6 +148,7 @@ int weft__topic_stream_open(struct topic_core *core, uint64_t id, const char *to
 	weft_list_init(&stream->in_wills);
 	weft_list_init(&stream->budget.link);
 	weft_list_init(&stream->heap.link);
+	weft_list_init(&stream->barrier.link);
 	weft_list_push_back(&core->streams, &stream->link);
 	weft_list_push_back(&stream->node->streams, &stream->in_node);
 	weft_hash_table_insert(&core->by_id, &stream->by_id, id);
@@ -170,6 +173,7 @@ void weft__topic_stream_close(struct topic_core *core, struct topic_stream *stre
 	weft_list_remove(&stream->link);
 	weft_list_remove(&stream->in_node);
 	weft_list_remove(&stream->budget.link);
+	weft_list_remove(&stream->barrier.link);
 	weft__topic_heap_remove(stream);
 	weft__topic_index_prune(&core->index, stream->node);
 	weft_list_remove(&stream->in_dirty);
@@ -394,6 +398,10 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		stream->ended_ns = core->now_ns;
 	stream->polled_end = stream->next == stream->end ? stream->end : 0;
 	weft__topic_burst_end(core, stream);
+	if (stream->state == TOPIC_STREAM_WITHDRAWN)
+		weft__topic_withdrawn_poll(core, stream);
+	if (stream->barrier.first.version)
+		weft__topic_barrier_poll(core, stream);
 	if (stream->block_limit_ns)
 		weft__topic_limit_blocking(core, stream);
 	if (stream->recording.state != TOPIC_UNRECORDED)

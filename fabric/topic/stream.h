@@ -15,6 +15,7 @@ enum topic_stream_state {
 	TOPIC_STREAM_FAILED,  /* the same, but closing has returned an error, so closing the session need not */
 	TOPIC_STREAM_RECEIVING,
 	TOPIC_STREAM_UNCONFIRMED, /* its upstream has restarted, and has not offered it again */
+	TOPIC_STREAM_WITHDRAWN,   /* its upstream has closed it for lack of interest, and may offer it again */
 	TOPIC_STREAM_ORPHANED,    /* it has no upstream, and its readers are finishing */
 	TOPIC_STREAM_IDLE,        /* it is kept only so that its readers can resume, and does not count as open */
 };
@@ -158,6 +159,17 @@ struct topic_stream_linger {
 	size_t bytes; /* its share of the limit */
 };
 
+/* barrier.c */
+struct topic_stream_barrier {
+	/* Later barriers merge into rest, so a session that keeps subscribing does not keep extending the first. */
+	struct topic_barrier {
+		uint64_t version; /* of the upstream's interest; 0: there is no barrier */
+		uint64_t sequence, deadline_ns;
+	} first, rest;
+	struct topic_epoch lifted;
+	struct weft_list link;
+};
+
 /* The files in tree/ */
 struct topic_stream_fan_out {
 	struct topic_trees *trees;                                        /* at the origin; or NULL */
@@ -181,7 +193,7 @@ struct topic_stream {
 	uint64_t owed;          /* blocking subscribers may lack this message for good; 0: none */
 	uint64_t polled_end;    /* end, if next was there in the last poll; else 0 */
 	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
-	uint64_t opened_ns, ended_ns;
+	uint64_t opened_ns, ended_ns, withdrawn_ns;
 	struct weft_list readers;
 	unsigned int readers_opened;
 	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;
@@ -214,6 +226,7 @@ struct topic_stream {
 	struct topic_stream_budget budget;
 	struct topic_stream_heap heap;
 	struct topic_stream_linger linger;
+	struct topic_stream_barrier barrier;
 	struct topic_stream_fan_out fan_out;
 	char topic[];
 };

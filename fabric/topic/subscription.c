@@ -2,6 +2,7 @@
 /*
  * Subscriptions: readers that hand messages, and reports of missed ones, to the application.
  */
+#include "topic/barrier.h"
 #include "topic/run.h"
 
 #include <weft_internal/replay_topics.h>
@@ -59,6 +60,7 @@ bool weft__topic_subscribe(struct topic_core *core, struct topic_subscription *s
 	if (subscription->copies)
 		blocking = TOPIC_DEMAND_PRIMARY;
 	subscription->opened_ns = core->now_ns;
+	weft__topic_barrier_on_subscribe(core, subscription->pattern);
 	weft_list_init(&subscription->in_ready);
 	weft_list_init(&subscription->ready);
 	weft_list_init(&subscription->unacked);
@@ -95,7 +97,7 @@ static bool has_news(const struct topic_reader *reader)
 {
 	const struct topic_stream *stream = reader->stream;
 
-	return reader->cursor < stream->next || reader->is_doubt_due ||
+	return (reader->cursor < stream->next && !topic_is_at_barrier(reader)) || reader->is_doubt_due ||
 	       (topic_is_orphan(stream) && !stream->end && !reader->is_loss_reported);
 }
 

@@ -3,6 +3,7 @@
  * The sending side of a hop: offers, data and heartbeats.
  */
 #include "topic/aggregate.h"
+#include "topic/barrier.h"
 #include "topic/loss.h"
 #include "topic/step.h"
 
@@ -56,7 +57,7 @@ static bool has_window(const struct topic_reader *reader)
 static bool may_send(const struct topic_reader *reader)
 {
 	return reader->peer && !topic_is_away(reader->peer) && reader->base != UINT64_MAX && !reader->is_closing &&
-	       reader->cursor < reader->stream->next && has_window(reader) &&
+	       reader->cursor < reader->stream->next && has_window(reader) && !topic_is_at_barrier(reader) &&
 	       !(reader->stream->fan_out.trees && weft__topic_trees_hold_back(reader));
 }
 
@@ -133,7 +134,8 @@ static bool send_step(struct topic_core *core, struct topic_reader *reader)
 
 static struct topic_aggregate aggregate_for(struct topic_core *core, struct topic_reader *reader)
 {
-	if (!reader->tree.is_supported || topic_has_priority(reader->stream) || !may_hold_more(core, reader->peer))
+	if (!reader->tree.is_supported || topic_has_priority(reader->stream) || !may_hold_more(core, reader->peer) ||
+	    reader->stream->barrier.first.version)
 		return (struct topic_aggregate){0};
 	return weft__topic_aggregate(core, reader, topic_link_state_of(topic_route_to(reader)), reader->received);
 }
@@ -154,10 +156,17 @@ static bool send_aggregate(struct topic_core *core, struct topic_reader *reader,
 	return true;
 }
 
+/* False: the transport took nothing. */
+static bool send_barrier(struct topic_core *core, struct topic_reader *reader, topic_send_fn *send)
+{
+	return !topic_needs_barrier(core, reader) || weft__topic_barrier_send(core, reader, send) == 0;
+}
+
 void weft__topic_send_now(struct topic_core *core, struct topic_stream *stream)
 {
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		if (may_send(TOPIC_READER(at)))
+		if (may_send(TOPIC_READER(at)) &&
+		    send_barrier(core, TOPIC_READER(at), TOPIC_READER(at)->peer->transport->send))
 			send_step(core, TOPIC_READER(at));
 }
 
@@ -168,7 +177,7 @@ void weft__topic_reader_seek(struct topic_reader *reader, uint64_t sequence, uin
 	advance(reader, &(struct topic_step){.partial = continues ? reader->partial : NULL,
 					     .cursor = sequence,
 					     .offset = offset});
-	reader->window = reader->window_bytes = 0;
+	reader->window = reader->window_bytes = reader->epoch = 0;
 }
 
 static bool is_level(const struct topic_reader *reader, uint64_t cursor, uint32_t offset)
@@ -184,6 +193,7 @@ static bool is_level(const struct topic_reader *reader, uint64_t cursor, uint32_
 static struct topic_reader *broadcast(struct topic_core *core, struct topic_stream *stream)
 {
 	struct topic_reader *front = NULL;
+	uint64_t epoch = UINT64_MAX; /* the oldest, so that a barrier is broadcast if any host needs it */
 	unsigned int count = 0;
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
@@ -196,11 +206,13 @@ static struct topic_reader *broadcast(struct topic_core *core, struct topic_stre
 			front = reader;
 			count = 0;
 		}
+		epoch = topic_min(epoch, reader->epoch);
 		count += is_level(reader, front->cursor, front->offset);
 	}
 	if (!front || !topic_prefers_broadcast(core, count))
 		return NULL;
-	for (unsigned int i = 0; may_send(front); i++) {
+	front->epoch = epoch;
+	for (unsigned int i = 0; may_send(front) && send_barrier(core, front, front->peer->transport->broadcast); i++) {
 		const struct topic_route route = topic_route_to(front);
 		struct topic_step step = weft__topic_step_next(core, front, false);
 		uint64_t cursor = front->cursor;
@@ -210,8 +222,10 @@ static struct topic_reader *broadcast(struct topic_core *core, struct topic_stre
 		    front->peer->transport->broadcast(&route, core->frame, step.frame_bytes) < 0)
 			break;
 		WEFT_LIST_FOR_EACH(at, &stream->readers)
-			if (is_level(TOPIC_READER(at), cursor, offset))
+			if (is_level(TOPIC_READER(at), cursor, offset)) {
 				advance(TOPIC_READER(at), &step);
+				TOPIC_READER(at)->epoch = front->epoch;
+			}
 		if (i == FRAMES_PER_POLL) {
 			topic_touch(core, stream);
 			break;
@@ -271,66 +285,6 @@ static bool may_repeat_offer(const struct topic_core *core, const struct topic_r
 
 	return reader->has_answered || core->by_id.count < TOPIC_MANY_STREAMS ||
 	       core->now_ns - reader->offered_ns >= topic_min(silent_ns, OFFER_BACKOFF_MAX_NS);
-}
-
-bool weft__topic_send_close(struct topic_core *core, struct topic_route route, uint64_t id)
-{
-	struct weft__encoder out = topic_frame(core, TOPIC_CLOSE, id, 0);
-
-	return route.peer->transport->send(&route, out.buffer, out.len_bytes) == 0;
-}
-
-void weft__topic_queue_close(struct topic_core *core, struct topic_route route, uint64_t id)
-{
-	struct topic_peer_window *window = &route.peer->window;
-
-	if (!window->close_count && weft__topic_send_close(core, route, id))
-		return;
-	if (window->close_count == window->close_capacity) {
-		uint32_t capacity = 2 * window->close_capacity + 64;
-		void *closes = window->close_count < TOPIC_BRIDGE_STREAMS_MAX /* more are repeats */
-				       ? realloc(window->closes, capacity * sizeof *window->closes)
-				       : NULL;
-
-		if (!closes)
-			return;
-		window->closes = closes;
-		window->close_capacity = capacity;
-	}
-	window->closes[window->close_count++] = (struct topic_close){id, route.data_worker};
-	core->close_count++;
-	core->are_closes_due = true;
-}
-
-void weft__topic_closes_send(struct topic_core *core)
-{
-	core->are_closes_due = false;
-	WEFT_LIST_FOR_EACH(at, &core->peers) {
-		struct topic_peer *peer = TOPIC_PEER(at);
-
-		for (; peer->window.close_count && !topic_is_away(peer);
-		     peer->window.close_count--, core->close_count--) {
-			const struct topic_close *close = &peer->window.closes[peer->window.close_count - 1];
-			const struct topic_stream *stream = weft__topic_stream_find(core, close->id);
-			const struct topic_route route = {.peer = peer, .data_worker = close->data_worker};
-
-			if (!(stream && weft__topic_reader_find(stream, peer)) && /* it is offered again */
-			    !weft__topic_send_close(core, route, close->id))
-				break;
-		}
-		if (!peer->window.close_count || topic_is_away(peer)) /* one that returns is asked for its streams */
-			weft__topic_closes_free(core, peer);
-	}
-	if (core->close_count)
-		core->deadline_ns = topic_min(core->deadline_ns, core->now_ns + TOPIC_HEARTBEAT_NS);
-}
-
-void weft__topic_closes_free(struct topic_core *core, struct topic_peer *peer)
-{
-	core->close_count -= peer->window.close_count;
-	free(peer->window.closes);
-	peer->window.closes = NULL;
-	peer->window.close_count = peer->window.close_capacity = 0;
 }
 
 /* A stopped peer's link may be full. Leaves it the end and the newest small messages on the control path instead. */
@@ -448,6 +402,10 @@ static void send_data(struct topic_core *core, struct topic_reader *reader, stru
 			topic_touch(core, stream);
 			return;
 		}
+		if (!send_barrier(core, reader, reader->peer->transport->send)) {
+			topic_note_link(stream, TOPIC_LINK_STARVED);
+			break;
+		}
 		aggregate = aggregate_for(core, reader);
 		if (aggregate.is_delayed) {
 			reader->is_congested = aggregate.lacks_room;
@@ -459,7 +417,7 @@ static void send_data(struct topic_core *core, struct topic_reader *reader, stru
 		}
 	}
 	reader->is_congested = reader->cursor < stream->next && reader->base != UINT64_MAX &&
-			       !topic_is_away(reader->peer);
+			       !topic_is_away(reader->peer) && !topic_is_at_barrier(reader);
 }
 
 /* The hosts share a stream's heartbeats, whose rate thus has a bound. */

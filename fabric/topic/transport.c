@@ -111,7 +111,7 @@ bool weft__topic_socket_is_half_full(const struct connection *connection)
 /* Data leaves room for a stopped subscriber's end, tail and close. If it cannot watch for room, the next heartbeat tries again. */
 static int send_on_socket(struct connection *connection, const void *frame, size_t len_bytes)
 {
-	bool is_data = type_of(frame) <= TOPIC_GAP || type_of(frame) == TOPIC_TRACE;
+	bool is_data = type_of(frame) <= TOPIC_GAP || type_of(frame) == TOPIC_TRACE || type_of(frame) == TOPIC_BARRIER;
 	bool must_wait = is_data && weft__topic_socket_is_half_full(connection);
 	int rc = must_wait ? -WEFT_EAGAIN : send_control(&connection->peer, frame, len_bytes);
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The frames and the state of the topic protocol, which protocol.h describes.
+ * The state of the topic protocol, which protocol.h describes.
  */
 #ifndef WEFT_TOPIC_TYPES_H
 #define WEFT_TOPIC_TYPES_H
@@ -8,6 +8,7 @@
 #include "overlay/codec.h"
 #include "overlay/membership.h"
 #include "overlay/message_log.h"
+#include "topic/frames.h"
 #include "topic/index.h"
 #include "topic/queue.h"
 #include "trace/trace.h"
@@ -34,33 +35,8 @@
 #define TOPIC_FRAME_WORD UINT64_MAX                 /* between hosts, in place of a block's word */
 #define TOPIC_PROBE_WORD (TOPIC_FRAME_WORD - 1)     /* likewise, for a probe of a tree */
 #define TOPIC_AGGREGATE_WORD (TOPIC_FRAME_WORD - 2) /* and for several blocks: see aggregate.h */
-#define TOPIC_OFFER_PRIORITY 1u                     /* in the flags that may end an offer */
-#define TOPIC_OFFER_BLOCKS 2u                       /* the sender lends blocks, and knows data workers */
-#define TOPIC_OFFER_LAZY 4u                         /* the publisher asks when it waits for an acknowledgement */
-#define TOPIC_OFFER_CLOSED 8u                       /* the publisher has closed, even if the end is withheld */
-#define TOPIC_OFFER_SCALED 16u                      /* see scaling.c */
-#define TOPIC_OFFER_BURSTY 32u                      /* it may arrive in aggregates: see scaling.c */
-#define TOPIC_OFFER_ADAPTIVE 64u                    /* its scaled window follows the commits: see scaling.c */
-#define TOPIC_ACK_BLOCKS 1u                         /* in the flags that may end an acknowledgement */
-#define TOPIC_ACK_INCOMPLETE 2u
-#define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
-#define TOPIC_ACK_REFUSED 8u   /* a later hop has no room for it */
-#define TOPIC_ACK_SCALABLE 16u /* this hop and the later ones know TOPIC_OFFER_SCALED */
-#define TOPIC_ACK_RELAYS 32u   /* this host can join trees, and takes aggregates and slices of any length */
-#define TOPIC_ACK_IN_TREES 64u /* this host is a member of the stream's trees, or their origin */
-#define TOPIC_ACK_ABSORBS 128u /* see weft__topic_absorbs_bursts */
-#define TOPIC_ACK_ADAPTS 1u    /* in the flags after the receipts: see weft__topic_is_adaptable */
 #define TOPIC_DATA_WORKERS_MAX 32u
 #define TOPIC_DATA_WORKER_NAME "data%u"
-#define TOPIC_STATUS_QUERY 1u /* in the flags of a status: reply with yours */
-#define TOPIC_STATUS_COMPLETE 2u
-#define TOPIC_STATUS_LOST_BRIDGE 4u
-#define TOPIC_STATUS_STARTING 8u
-#define TOPIC_STATUS_RECORDINGS 16u
-#define TOPIC_STATUS_RULES 32u    /* the bridge has access rules, and answers TOPIC_CHECK */
-#define TOPIC_STATUS_STALE 64u    /* its weftd is out of touch with the store, so its list may lack a recording */
-#define TOPIC_STATUS_MARKERS 128u /* the session leaves markers while it has no bridge: see unsent.c */
-#define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
 #define TOPIC_FILTER_BITS 64u
 #define TOPIC_AWAITED_UNKNOWN UINT32_MAX
 #define TOPIC_INTEREST_MAX_BYTES (TOPIC_FRAME_MAX_BYTES - TOPIC_HEADER_BYTES - 1)
@@ -82,32 +58,6 @@
 #define TOPIC_BURST_MESSAGES 16u /* sent one by one between polls */
 #define TOPIC_LOSSY_WINDOW_FRAMES 64u
 #define TOPIC_WINDOW_BYTES (64u << 10) /* a host that keeps only the newest messages has two windows in flight */
-
-/* A frame starts with the stream's id, a sequence number of 56 bits and its type. See docs/internals/topics.md. */
-enum topic_frame_type {
-	TOPIC_BATCH = 1,
-	TOPIC_FRAGMENT,
-	TOPIC_GAP,
-	TOPIC_OFFER,
-	TOPIC_ACK,
-	TOPIC_CLOSE,
-	TOPIC_INTEREST,
-	TOPIC_DENIED,
-	TOPIC_TRACE,
-	TOPIC_STATUS,
-	TOPIC_CHANGES,
-	TOPIC_REFUSED,
-	TOPIC_CHECK,
-	TOPIC_TREE,
-	TOPIC_LOSS,
-	TOPIC_WILL,
-	TOPIC_ACTIVITY,
-};
-
-struct topic_header {
-	uint64_t id, sequence;
-	unsigned int type;
-};
 
 /* Peers of one zone reach each other directly, unless their users keep them apart. Only a bridge has several. */
 enum topic_zone {
@@ -189,7 +139,8 @@ struct topic_group {
 	uint32_t uid, *allowed_uids; /* on a bridge, of its sessions */
 	unsigned int allowed_count;
 	unsigned int peers;
-	uint64_t version; /* 1: the list has always been empty */
+	uint64_t version;           /* 1: the list has always been empty */
+	uint64_t announced_version; /* in a shard: the version of the same group on the mesh's thread */
 	size_t list_bytes;
 	unsigned int patterns[TOPIC_DEMAND_REQUIRED + 1]; /* by demand */
 	enum topic_demand wildcard;                       /* of the ">" that replaces a list that is too long */
@@ -270,6 +221,7 @@ struct topic_reader {
 	size_t unacked_bytes;
 	uint32_t lent_blocks, marked_blocks; /* not known to have arrived; and those of them that lie below mark */
 	uint64_t mark;
+	uint64_t epoch; /* in which it was last sent a barrier: see topic_epoch_of */
 	uint64_t heartbeat_ns, heard_ns, offered_ns;
 	uint64_t delayed_until_ns; /* for an aggregate; 0: not since the last one, or since it caught up */
 	uint64_t direct_messages;  /* that its host had sent when its last acknowledgement came through the router */
@@ -438,6 +390,17 @@ struct topic_linger {
 	bool has_received; /* a stream from the bridge */
 };
 
+/* barrier.c: counts the events after which readers need a barrier. */
+struct topic_epoch {
+	uint64_t count, began_ns;
+};
+
+struct topic_barriers {
+	struct topic_epoch subscribed;
+	struct weft_list streams;                     /* that may wait at one */
+	void (*on_announce)(struct topic_core *core); /* of a bridge with shards; else NULL */
+};
+
 struct topic_core {
 	struct weft_worker *worker; /* for its loans, and the time of a burst */
 	uint64_t now_ns;            /* the caller sets it before each call */
@@ -478,6 +441,7 @@ struct topic_core {
 	struct topic_losses losses;
 	struct topic_stall stall;
 	struct topic_linger linger;
+	struct topic_barriers barriers;
 	uint64_t session_id; /* tells this session from an earlier one on its node */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */

@@ -614,6 +614,31 @@ def test_topics_flow_between_versions_and_across_a_restart(daemons, programs, ve
         assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(10001, 0)]
 
 
+SUBSCRIBE_AND_PUBLISH = """
+import weft
+with weft.Node() as node, node.publisher("t") as publisher:
+    publisher.wait_for_subscribers(4)
+    for number in range(1, 201):
+        with node.subscribe(f"inbox.{number}"):
+            publisher.publish(b"%d" % number)
+"""
+
+
+@ONLY_LATER
+@pytest.mark.parametrize("daemons", [("new", "old"), ("old", "new"), ("new", "new")])
+def test_a_publisher_that_keeps_subscribing_reaches_all_versions(daemons, versions, cluster):
+    hosts = cluster.create(2, voters=1)
+    for host, version in zip(hosts, daemons):
+        cluster.start(host, weftd=versions[version].weftd)
+    cluster.await_ready()
+    subscribers = [host.start(*versions[version].weft, "sub", "--json", "--count", 200, "t")
+                   for host in hosts for version in ("old", "new")]
+    hosts[0].run("/usr/bin/python3", "-c", SUBSCRIBE_AND_PUBLISH,
+                 env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+    for subscriber in subscribers:
+        assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(200, 0)]
+
+
 @ONLY_LATER
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can be a second user")
 def test_an_old_submitter_of_fast_tasks_needs_only_its_grant(versions, cluster):

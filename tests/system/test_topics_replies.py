@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Replies whose publishers close before their host knows of the subscription."""
+"""Replies for subscriptions that have just opened."""
 import signal
 import subprocess
 
@@ -13,21 +13,25 @@ pytestmark = pytest.mark.full
 ENV = {"PYTHONPATH": str(BUILD / "apps/bindings/python")}
 LINGER_BYTES = 16 << 20
 SERVE = """
-import sys, weft
+import contextlib, sys, weft
 with weft.Node() as node, node.subscribe("request") as requests:
+    kept = contextlib.nullcontext(node.publisher("inbox.all")) if sys.argv[1] == "kept" else None
     for _ in range(200):
-        with node.publisher(bytes(requests.receive().data).decode()) as reply:
-            reply.publish(b"reply")
+        topic, number = bytes(requests.receive().data).split()
+        with kept or node.publisher(topic.decode()) as reply:
+            reply.publish(number)
     sys.stdin.read()
 """
 REQUEST = """
-import weft
+import sys, weft
 with weft.Node() as node, node.publisher("request") as requests:
     requests.wait_for_subscribers()
     for number in range(200):
-        with node.subscribe(f"inbox.{number}") as inbox:
-            requests.publish(f"inbox.{number}".encode())
-            assert inbox.receive(timeout=30).data == b"reply"
+        topic = sys.argv[1].format(number)
+        with node.subscribe(topic) as inbox:
+            requests.publish(f"{topic} {number}".encode())
+            reply = inbox.receive(timeout=30)
+            assert reply.data == b"%d" % number, reply
 """
 REPLY_ON_INPUT = """
 import sys, weft
@@ -41,10 +45,14 @@ with weft.Node() as node, node.subscribe("request") as requests:
 """
 
 
-def test_replies_are_delivered_although_requests_race_with_their_subscriptions(cluster):
-    first, second = cluster.up(2, voters=1)
-    first.start("/usr/bin/python3", "-c", SERVE, env=ENV, stdin=subprocess.PIPE)
-    second.run("/usr/bin/python3", "-c", REQUEST, env=ENV)
+@pytest.mark.parametrize("topic, publisher", [("inbox.{}", "new"), ("inbox.all", "new"), ("inbox.all", "kept")])
+@pytest.mark.parametrize("layout", ["local", "remote", "monitored", "sharded"])
+def test_replies_are_delivered_although_requests_race_with_their_subscriptions(cluster, layout, topic, publisher):
+    first, second, third = cluster.up(3, *(["--data-workers", 2] if layout == "sharded" else []), voters=1)
+    if layout == "monitored":
+        subscribe(third, "inbox.*")
+    first.start("/usr/bin/python3", "-c", SERVE, publisher, env=ENV, stdin=subprocess.PIPE)
+    (first if layout == "local" else second).run("/usr/bin/python3", "-c", REQUEST, topic, env=ENV)
 
 
 def reply_before_the_pattern(cluster, size, stops_subscriber=False):

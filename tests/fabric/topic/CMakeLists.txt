@@ -35,5 +35,7 @@ weft_unit_test(bottleneck_ut fabric SOURCES protocol_net.c protocol_world.c LABE
 target_include_directories(bottleneck_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(aggregate_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential simulation)
 target_include_directories(aggregate_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(barrier_ut fabric SOURCES cluster_sim.c LABELS sequential)
+target_include_directories(barrier_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(late_interest_ut fabric SOURCES cluster_sim.c LABELS sequential)
 target_include_directories(late_interest_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

@@ -55,12 +55,26 @@ static void observe(const void *frame)
 		sim.on_refusal(header.id);
 }
 
+static bool is_interest(const void *frame)
+{
+	unsigned int type = topic_decode_header(&(struct weft__decoder){frame, TOPIC_HEADER_BYTES, false}).type;
+
+	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS;
+}
+
+static bool is_delayed(enum sim_hop hop, const void *frame)
+{
+	return sim.delays_interest == hop && is_interest(frame);
+}
+
 /* ---- between a session and its bridge ---- */
 
 static int local_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
 	struct sim_link *link = WEFT_CONTAINER_OF(peer, struct sim_link, peer);
 
+	if (is_delayed(topic_is_bridge(peer) ? SIM_TO_BRIDGE : SIM_TO_SESSION, frame))
+		return -WEFT_EAGAIN;
 	observe(frame);
 	enqueue(&link->frames, frame, len_bytes);
 	link->queued++;
@@ -90,19 +104,14 @@ static unsigned int index_of(const struct topic_peer *peer)
 	return (unsigned int)(WEFT_CONTAINER_OF(TOPIC_HOST(peer)->table, struct sim_host, hosts) - sim.hosts);
 }
 
-static bool is_interest(const void *frame)
-{
-	unsigned int type = topic_decode_header(&(struct weft__decoder){frame, TOPIC_HEADER_BYTES, false}).type;
-
-	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS;
-}
-
 static int host_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
 	if (sim.drops_notices && ((const uint8_t *)frame)[TOPIC_HEADER_BYTES - 1] == TOPIC_LOSS) {
 		sim.dropped_notices++;
 		return 0;
 	}
+	if (is_delayed(SIM_TO_HOST, frame))
+		return -WEFT_EAGAIN;
 	observe(frame);
 	sim.interest_frames += is_interest(frame);
 	return weft_overlay_sim_send(sim.overlay, index_of(peer),
@@ -119,6 +128,8 @@ static int host_send(const struct topic_route *route, const void *frame, size_t 
 
 static int host_broadcast(const struct topic_route *route, const void *frame, size_t len_bytes)
 {
+	if (is_delayed(SIM_TO_HOST, frame))
+		return -WEFT_EAGAIN;
 	sim.interest_frames += is_interest(frame);
 	sim.broadcasts += !is_interest(frame);
 	return weft_overlay_sim_broadcast(sim.overlay, index_of(route->peer), frame, len_bytes);

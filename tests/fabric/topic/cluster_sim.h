@@ -31,6 +31,8 @@ struct sim_host {
 	uint64_t paused_until_ns;
 };
 
+enum sim_hop { SIM_NO_HOP, SIM_TO_BRIDGE, SIM_TO_HOST, SIM_TO_SESSION };
+
 struct cluster_sim {
 	struct weft_clock *clock;
 	struct weft_simulation *simulation;
@@ -42,6 +44,7 @@ struct cluster_sim {
 	struct sim_host hosts[SIM_HOSTS_MAX];
 	bool takes_damped_for_dead;   /* a fault that the checks must find */
 	bool drops_notices;           /* between hosts, like version 0.4.0 */
+	enum sim_hop delays_interest; /* its links take other frames only */
 	void (*on_refusal)(uint64_t); /* with the stream's id */
 	uint64_t broadcasts, damped, dropped_notices;
 	uint64_t interest_frames; /* between hosts; a broadcast counts once */

@@ -1,0 +1,117 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "topic/barrier.h"
+
+#include <weft_internal/replay_topics.h>
+
+static void advance(const struct topic_core *core, struct topic_epoch *epoch)
+{
+	*epoch = (struct topic_epoch){epoch->count + 1, core->now_ns};
+}
+
+/* Replays wait for their subscribers by themselves. */
+void weft__topic_barrier_on_subscribe(struct topic_core *core, const char *pattern)
+{
+	if (!weft__is_replay_topic(pattern))
+		advance(core, &core->barriers.subscribed);
+}
+
+/* The wait would count against a limit on blocking, and interest does not travel with high priority. */
+static bool may_delay(const struct topic_stream *stream)
+{
+	return !stream->block_limit_ns && !topic_has_priority(stream) && !weft__is_replay_topic(stream->topic);
+}
+
+static int send_version(struct topic_core *core, const struct topic_reader *reader, topic_send_fn *send)
+{
+	const struct topic_group *group = reader->peer->group;
+	const struct topic_route route = topic_route_to(reader);
+	struct weft__encoder out = topic_frame(core, TOPIC_BARRIER, reader->stream->id,
+					       core->data_worker ? group->announced_version : group->version);
+
+	return send(&route, out.buffer, out.len_bytes);
+}
+
+int weft__topic_barrier_send(struct topic_core *core, struct topic_reader *reader, topic_send_fn *send)
+{
+	const struct topic_epoch *epoch = topic_epoch_of(core, reader->stream);
+	bool is_wanted = core->now_ns < epoch->began_ns + TOPIC_BARRIER_NS && topic_obeys_barriers(reader) &&
+			 may_delay(reader->stream);
+	int rc = is_wanted ? send_version(core, reader, send) : 0;
+
+	if (rc == 0)
+		reader->epoch = epoch->count;
+	return rc;
+}
+
+void weft__topic_barrier_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t version)
+{
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+	struct topic_barrier *barrier;
+
+	if (!stream || !topic_is_fed_by(stream, peer) ||
+	    version <= 1) /* version 1 is empty, and hosts are not sent it */
+		return;
+	barrier = stream->barrier.first.version ? &stream->barrier.rest : &stream->barrier.first;
+	if (!barrier->version)
+		*barrier = (struct topic_barrier){.sequence = stream->next,
+						  .deadline_ns = core->now_ns + TOPIC_BARRIER_NS};
+	barrier->version = topic_max(barrier->version, version);
+	/* The stream may have been rewound. */
+	stream->barrier.first.sequence = topic_min(stream->barrier.first.sequence, stream->next);
+	barrier->sequence = topic_min(barrier->sequence, stream->next);
+	weft__topic_barrier_poll(core, stream);
+	if (stream->barrier.first.version) /* readers take whole blocks */
+		stream->queue.room_bytes = 0;
+	topic_touch(core, stream);
+}
+
+static bool must_wait(const struct topic_core *core, const struct topic_stream *stream)
+{
+	const struct topic_barrier *barrier = &stream->barrier.first;
+	const struct topic_peer *peer = stream->upstream;
+
+	if (stream->state != TOPIC_STREAM_RECEIVING || topic_is_away(peer) || core->now_ns >= barrier->deadline_ns)
+		return false;
+	return peer->interest.version < barrier->version ||
+	       (core->is_bridge && peer->barrier.propagated_version < barrier->version);
+}
+
+void weft__topic_barrier_poll(struct topic_core *core, struct topic_stream *stream)
+{
+	while (stream->barrier.first.version && !must_wait(core, stream)) {
+		stream->barrier.first = stream->barrier.rest;
+		stream->barrier.rest.version = 0;
+		advance(core, &stream->barrier.lifted);
+	}
+	if (!stream->barrier.first.version)
+		return;
+	topic_enlist(&core->barriers.streams, &stream->barrier.link);
+	topic_wake_at(core, stream, stream->barrier.first.deadline_ns);
+}
+
+static void wake_streams(struct topic_core *core)
+{
+	struct weft_list *link;
+
+	while ((link = weft_list_pop_front(&core->barriers.streams)))
+		topic_touch(core, WEFT_CONTAINER_OF(link, struct topic_stream, barrier.link));
+}
+
+void weft__topic_barrier_on_interest(struct topic_core *core, struct topic_peer *peer)
+{
+	if (!peer->interest.version) /* it may have restarted */
+		peer->barrier.propagated_version = 0;
+	if (!core->is_bridge)
+		wake_streams(core);
+	else if (!core->data_worker)
+		core->is_interest_stale = true;
+}
+
+void weft__topic_barrier_on_announce(struct topic_core *core)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		TOPIC_PEER(at)->barrier.propagated_version = TOPIC_PEER(at)->interest.version;
+	wake_streams(core);
+	if (core->barriers.on_announce)
+		core->barriers.on_announce(core);
+}

@@ -1,0 +1,52 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Keeps a message behind the subscriptions that its session opened before it, so that a request does not overtake the
+ * subscription for its reply. Interest and data take different routes. So on each hop a barrier frame precedes the message, with
+ * the version of the sender's interest, and the receiver holds the message until it has that version and has passed it on.
+ *
+ * The receiver waits because the publisher may not poll again, and would need a round trip. Sessions and subscriptions that drop are
+ * not held, since the delay could make them miss messages. Trees carry no barriers, and one that is lost alone is not repeated.
+ */
+#ifndef WEFT_TOPIC_BARRIER_H
+#define WEFT_TOPIC_BARRIER_H
+
+#include "topic/protocol.h"
+
+/* The longest wait on a hop, and the age from which a subscription needs no barrier. */
+#define TOPIC_BARRIER_NS UINT64_C(1000000000)
+
+void weft__topic_barrier_on_subscribe(struct topic_core *core, const char *pattern);
+/* Call it if topic_needs_barrier, after the interest is announced. It overwrites core->frame. Errors as send. */
+int weft__topic_barrier_send(struct topic_core *core, struct topic_reader *reader, topic_send_fn *send);
+void weft__topic_barrier_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t version);
+/* Lifts the stream's barriers that are satisfied or have expired. */
+void weft__topic_barrier_poll(struct topic_core *core, struct topic_stream *stream);
+/* Before the version of the peer's interest advances. */
+void weft__topic_barrier_on_interest(struct topic_core *core, struct topic_peer *peer);
+/* The groups' announced versions cover all interest that the bridge has received. */
+void weft__topic_barrier_on_announce(struct topic_core *core);
+
+static inline const struct topic_epoch *topic_epoch_of(const struct topic_core *core, const struct topic_stream *stream)
+{
+	return stream->zone == TOPIC_ZONE_NONE ? &core->barriers.subscribed : &stream->barrier.lifted;
+}
+
+static inline bool topic_needs_barrier(const struct topic_core *core, const struct topic_reader *reader)
+{
+	return reader->epoch != topic_epoch_of(core, reader->stream)->count;
+}
+
+/* Hosts are treated alike, so that they stay level for broadcasts. */
+static inline bool topic_obeys_barriers(const struct topic_reader *reader)
+{
+	return reader->is_blocking || (reader->peer && reader->peer->zone == TOPIC_ZONE_HOSTS);
+}
+
+static inline bool topic_is_at_barrier(const struct topic_reader *reader)
+{
+	const struct topic_barrier *barrier = &reader->stream->barrier.first;
+
+	return barrier->version && reader->cursor >= barrier->sequence && topic_obeys_barriers(reader);
+}
+
+#endif

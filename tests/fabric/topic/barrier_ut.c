@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Requests that follow a subscription whose interest is delayed, on a simulated cluster (cluster_sim.h).
+ */
+#include "cluster_sim.h"
+#include "suite.h"
+#include "topic/barrier.h"
+
+#include <CUnit/CUnit.h>
+
+#define CLIENT (&sim.hosts[0].session)
+#define SESSION(host) (&sim.hosts[host].session)
+#define SHORT_NS (TOPIC_BARRIER_NS / 3)
+
+/* All other hosts are servers. Their publishers are older than the client's subscription, so nothing else repairs a loss. */
+static struct topic_subscription requests[SIM_HOSTS_MAX], inbox;
+static struct topic_stream *publishers[SIM_HOSTS_MAX];
+static unsigned int served, replies, reports;
+
+static void publish(unsigned int host)
+{
+	CU_ASSERT(weft__topic_publish(SESSION(host), publishers[host], "x", 1, NULL) == 0);
+}
+
+static void run_for(uint64_t duration_ns)
+{
+	const struct weft_topic_message *message;
+
+	for (uint64_t end_ns = sim.now_ns + duration_ns; sim.now_ns < end_ns; sim_step()) {
+		for (unsigned int host = 1; host < sim.host_count; host++)
+			for (; weft__topic_take(SESSION(host), &requests[host]); served++)
+				publish(host);
+		while (*inbox.pattern && (message = weft__topic_take(CLIENT, &inbox))) {
+			replies += !message->missed;
+			reports += message->missed != 0;
+		}
+	}
+}
+
+static void open_cluster(unsigned int hosts, unsigned int depth)
+{
+	served = replies = reports = 0;
+	sim_open(hosts, "hyparview", TOPIC_GRACE_NS, suite_seed());
+	for (unsigned int host = 0; host < hosts; host++) {
+		requests[host] = (struct topic_subscription){.pattern = "request", .depth = depth};
+		CU_ASSERT_FATAL(!host || weft__topic_subscribe(SESSION(host), &requests[host]));
+		CU_ASSERT_FATAL(
+			!weft__topic_publisher_open(SESSION(host), host ? "reply" : "request", &publishers[host]));
+	}
+	run_for(5000 * SIM_MS);
+}
+
+static void subscribe(void)
+{
+	inbox = (struct topic_subscription){.pattern = "reply"};
+	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &inbox));
+	weft__topic_poll(CLIENT);
+}
+
+static void unsubscribe(void)
+{
+	weft__topic_unsubscribe(CLIENT, &inbox);
+	*inbox.pattern = '\0';
+	weft__topic_poll(CLIENT);
+}
+
+static void close_cluster(void)
+{
+	unsubscribe();
+	for (unsigned int host = 1; host < sim.host_count; host++)
+		weft__topic_unsubscribe(SESSION(host), &requests[host]);
+	sim_close();
+}
+
+static void request_with_delay(enum sim_hop hop)
+{
+	sim.delays_interest = hop;
+	subscribe();
+	publish(0);
+	run_for(SHORT_NS);
+}
+
+static void a_request_waits_for_the_subscription_on_each_hop(void)
+{
+	for (unsigned int hosts = 3; hosts <= 12; hosts += 9)
+		for (enum sim_hop hop = SIM_TO_BRIDGE; hop <= SIM_TO_SESSION; hop++) {
+			open_cluster(hosts, 0);
+			request_with_delay(hop);
+			CU_ASSERT_EQUAL(served, 0);
+			sim.delays_interest = SIM_NO_HOP;
+			run_for(SHORT_NS);
+			CU_ASSERT(replies == hosts - 1 && !reports);
+			CU_ASSERT_EQUAL(sim.broadcasts > 0, hosts == 12);
+			close_cluster();
+		}
+}
+
+static void earlier_messages_pass_and_later_ones_wait_only_until_the_limit(void)
+{
+	open_cluster(3, 0);
+	publish(0);
+	request_with_delay(SIM_TO_BRIDGE);
+	CU_ASSERT_EQUAL(served, 2);
+	unsubscribe();
+	request_with_delay(SIM_TO_BRIDGE);
+	run_for(SHORT_NS + SHORT_NS / 2);
+	CU_ASSERT_EQUAL(served, 4);
+	run_for(SHORT_NS);
+	CU_ASSERT_EQUAL(served, 6);
+	close_cluster();
+}
+
+static void streams_that_favour_latency_do_not_wait(void)
+{
+	enum { DROPPING, PRIORITY, BLOCK_LIMIT };
+
+	for (int kind = DROPPING; kind <= BLOCK_LIMIT; kind++) {
+		open_cluster(3, kind == DROPPING);
+		publishers[0]->flags |= kind == PRIORITY ? TOPIC_OFFER_PRIORITY : 0;
+		publishers[0]->block_limit_ns = kind == BLOCK_LIMIT ? TOPIC_BARRIER_NS : 0;
+		request_with_delay(SIM_TO_BRIDGE);
+		CU_ASSERT_EQUAL(served, 2);
+		close_cluster();
+	}
+}
+
+static void subscribing_again_at_any_moment_loses_and_reports_nothing(void)
+{
+	open_cluster(3, 0);
+	subscribe();
+	for (unsigned int round = 1; round <= 100; round++) {
+		unsubscribe();
+		run_for(weft_random_below(&sim.random, 8) * SIM_STEP_NS);
+		request_with_delay(SIM_NO_HOP);
+		CU_ASSERT(replies == 2 * round && !reports);
+	}
+	close_cluster();
+}
+
+static void a_stream_that_is_not_offered_again_is_reported(void)
+{
+	open_cluster(3, 0);
+	request_with_delay(SIM_NO_HOP);
+	unsubscribe();
+	sim.delays_interest = SIM_TO_BRIDGE;
+	subscribe();
+	run_for(SHORT_NS);
+	CU_ASSERT_EQUAL(reports, 0);
+	run_for(1000 * SIM_MS);
+	CU_ASSERT_EQUAL(reports, 2);
+	close_cluster();
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(a_request_waits_for_the_subscription_on_each_hop),
+		SUITE_CASE(earlier_messages_pass_and_later_ones_wait_only_until_the_limit),
+		SUITE_CASE(streams_that_favour_latency_do_not_wait),
+		SUITE_CASE(subscribing_again_at_any_moment_loses_and_reports_nothing),
+		SUITE_CASE(a_stream_that_is_not_offered_again_is_reported),
+	};
+
+	return suite_main("barriers", cases, SUITE_COUNT(cases), argc, argv);
+}
