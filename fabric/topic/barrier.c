@@ -3,6 +3,8 @@
 
 #include <weft_internal/replay_topics.h>
 
+#define HOPS 3u
+
 static void advance(const struct topic_core *core, struct topic_epoch *epoch)
 {
 	*epoch = (struct topic_epoch){epoch->count + 1, core->now_ns};
@@ -18,7 +20,8 @@ void weft__topic_barrier_on_subscribe(struct topic_core *core, const char *patte
 /* The wait would count against a limit on blocking, and interest does not travel with high priority. */
 static bool may_delay(const struct topic_stream *stream)
 {
-	return !stream->block_limit_ns && !topic_has_priority(stream) && !weft__is_replay_topic(stream->topic);
+	return (!stream->block_limit_ns || stream->block_limit_ns > HOPS * TOPIC_BARRIER_NS) &&
+	       !topic_has_priority(stream) && !weft__is_replay_topic(stream->topic);
 }
 
 static int send_version(struct topic_core *core, const struct topic_reader *reader, topic_send_fn *send)
@@ -34,8 +37,7 @@ static int send_version(struct topic_core *core, const struct topic_reader *read
 int weft__topic_barrier_send(struct topic_core *core, struct topic_reader *reader, topic_send_fn *send)
 {
 	const struct topic_epoch *epoch = topic_epoch_of(core, reader->stream);
-	bool is_wanted = core->now_ns < epoch->began_ns + TOPIC_BARRIER_NS && topic_obeys_barriers(reader) &&
-			 may_delay(reader->stream);
+	bool is_wanted = core->now_ns < epoch->began_ns + TOPIC_BARRIER_NS && may_delay(reader->stream);
 	int rc = is_wanted ? send_version(core, reader, send) : 0;
 
 	if (rc == 0)

@@ -4,8 +4,8 @@
  * subscription for its reply. Interest and data take different routes. So on each hop a barrier frame precedes the message, with
  * the version of the sender's interest, and the receiver holds the message until it has that version and has passed it on.
  *
- * The receiver waits because the publisher may not poll again, and would need a round trip. Sessions and subscriptions that drop are
- * not held, since the delay could make them miss messages. Trees carry no barriers, and one that is lost alone is not repeated.
+ * The receiver waits because the publisher may not poll again, and would need a round trip. Trees carry no barriers, and
+ * a lost barrier is resent only with retransmitted data.
  */
 #ifndef WEFT_TOPIC_BARRIER_H
 #define WEFT_TOPIC_BARRIER_H
@@ -14,6 +14,7 @@
 
 /* The longest wait on a hop, and the age from which a subscription needs no barrier. */
 #define TOPIC_BARRIER_NS UINT64_C(1000000000)
+#define TOPIC_BARRIER_BACKLOG 32u
 
 void weft__topic_barrier_on_subscribe(struct topic_core *core, const char *pattern);
 /* Call it if topic_needs_barrier, after the interest is announced. It overwrites core->frame. Errors as send. */
@@ -36,17 +37,22 @@ static inline bool topic_needs_barrier(const struct topic_core *core, const stru
 	return reader->epoch != topic_epoch_of(core, reader->stream)->count;
 }
 
-/* Hosts are treated alike, so that they stay level for broadcasts. */
-static inline bool topic_obeys_barriers(const struct topic_reader *reader)
+/* Whether so few messages wait that a reader that drops misses none of them. */
+static inline bool topic_has_short_backlog(const struct topic_reader *reader)
 {
-	return reader->is_blocking || (reader->peer && reader->peer->zone == TOPIC_ZONE_HOSTS);
+	const struct topic_stream *stream = reader->stream;
+
+	return stream->next - stream->barrier.first.sequence <
+		       topic_min(reader->depth ?: UINT32_MAX, TOPIC_BARRIER_BACKLOG) &&
+	       stream->queue.large_bytes < TOPIC_QUEUE_LARGE_BYTES / 4;
 }
 
 static inline bool topic_is_at_barrier(const struct topic_reader *reader)
 {
 	const struct topic_barrier *barrier = &reader->stream->barrier.first;
 
-	return barrier->version && reader->cursor >= barrier->sequence && topic_obeys_barriers(reader);
+	return barrier->version && reader->cursor >= barrier->sequence &&
+	       (reader->is_blocking || topic_has_short_backlog(reader));
 }
 
 #endif

@@ -4,10 +4,23 @@
  *
  * The close that answers a withdrawn interest can cross a new subscription. The upstream offers the stream again when it learns of
  * that one, so the receiver waits for the offer before it reports that contact is lost.
+ *
+ * That offer can also overtake the close, since they take different routes. So readers and closes have increasing generation
+ * numbers, and a close that is older than the offered reader is ignored.
  */
 #include "topic/protocol.h"
 
-#define REOFFER_NS UINT64_C(1000000000)
+#include <stdatomic.h>
+
+#define REOFFER_TIMEOUT_NS UINT64_C(1000000000)
+
+/* The counter is shared, because another shard may have had the stream. */
+uint64_t weft__topic_next_generation(void)
+{
+	static _Atomic uint64_t latest; /* relaxed: it pairs with nothing */
+
+	return atomic_fetch_add_explicit(&latest, 1, memory_order_relaxed) + 1;
+}
 
 static bool may_be_withdrawn(struct topic_core *core, const struct topic_peer *peer, uint64_t id)
 {
@@ -24,6 +37,7 @@ bool weft__topic_send_close(struct topic_core *core, struct topic_route route, u
 	struct weft__encoder out = topic_frame(core, TOPIC_CLOSE, id,
 					       may_be_withdrawn(core, route.peer, id) ? TOPIC_CLOSE_WITHDRAWN : 0);
 
+	weft__encode_uint(&out, weft__topic_next_generation(), 8);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes) == 0;
 }
 
@@ -80,8 +94,11 @@ void weft__topic_closes_free(struct topic_core *core, struct topic_peer *peer)
 	peer->window.close_count = peer->window.close_capacity = 0;
 }
 
-void weft__topic_close_receive(struct topic_core *core, struct topic_stream *stream, uint64_t reason)
+void weft__topic_close_receive(struct topic_core *core, struct topic_stream *stream, uint64_t reason,
+			       uint64_t generation)
 {
+	if (generation && generation < stream->offer.generation)
+		return;
 	if (reason != TOPIC_CLOSE_WITHDRAWN || weft_list_empty(&stream->readers) || stream->next == stream->end) {
 		weft__topic_stream_detach(core, stream);
 		return;
@@ -92,8 +109,8 @@ void weft__topic_close_receive(struct topic_core *core, struct topic_stream *str
 
 void weft__topic_withdrawn_poll(struct topic_core *core, struct topic_stream *stream)
 {
-	if (weft_list_empty(&stream->readers) || core->now_ns >= stream->withdrawn_ns + REOFFER_NS)
+	if (weft_list_empty(&stream->readers) || core->now_ns >= stream->withdrawn_ns + REOFFER_TIMEOUT_NS)
 		weft__topic_stream_detach(core, stream);
 	else
-		topic_wake_at(core, stream, stream->withdrawn_ns + REOFFER_NS);
+		topic_wake_at(core, stream, stream->withdrawn_ns + REOFFER_TIMEOUT_NS);
 }

@@ -59,6 +59,7 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		if (!demand || topic_is_orphan(stream) || !(reader = weft__topic_reader_open(stream)))
 			return;
 		reader->peer = peer;
+		reader->generation = weft__topic_next_generation();
 		reader->base = UINT64_MAX;
 		reader->heard_ns = core->now_ns;
 		reader->is_offer_due = true;

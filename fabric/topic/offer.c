@@ -27,6 +27,7 @@ bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out)
 	out->session = weft__decode_uint(in, 8);
 	out->producer.id = weft__decode_uint(in, 8);
 	out->producer.offset = weft__decode_uint(in, 8);
+	out->generation = weft__decode_uint(in, 8);
 	return out->producer.offset < TOPIC_SEQUENCE_MAX;
 }
 
@@ -127,6 +128,8 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	/* The channel outlives a session. The sender is about to close the reader of our predecessor, which would look like a loss. */
 	if (offer.session && offer.session != core->session_id && !core->is_bridge)
 		return true;
+	if (stream && topic_is_fed_by(stream, peer) && offer.generation && offer.generation < stream->offer.generation)
+		return true;
 	if ((!stream || !topic_is_fed_by(stream, peer)) &&
 	    !weft__topic_check_publisher(core, peer, id, stream ? stream->topic : offer.topic))
 		return true;
@@ -148,10 +151,13 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	/* An offer can overtake the session's status, but old sessions also send no head. */
 	stream->offer.is_from_old_session = core->is_bridge && topic_is_old_session(peer) && !offer.head;
 	if (!topic_is_fed_by(stream, peer))
+		stream->offer.generation = 0;
+	if (!topic_is_fed_by(stream, peer) || (stream->offer.generation && offer.generation > stream->offer.generation))
 		attach(core, stream, peer, start);
 	else if (offer.sent == UINT64_MAX ||
 		 (offer.sent > stream->next && !is_flush && !topic_is_stalled(stream) && !stream->receive.wanted_bytes))
 		note_lag(stream);
+	stream->offer.generation = topic_max(stream->offer.generation, offer.generation);
 	/* After attach, whose readers are owed everything from start on. Later ones are owed nothing that is on its way. */
 	stream->offer.head = topic_max(stream->offer.head, offer.head);
 	weft__topic_stream_flush(core, stream, offer.flush_end);

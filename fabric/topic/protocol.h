@@ -248,7 +248,9 @@ bool weft__topic_send_close(struct topic_core *core, struct topic_route route, u
 void weft__topic_queue_close(struct topic_core *core, struct topic_route route, uint64_t id);
 void weft__topic_closes_send(struct topic_core *core);
 void weft__topic_closes_free(struct topic_core *core, struct topic_peer *peer);
-void weft__topic_close_receive(struct topic_core *core, struct topic_stream *stream, uint64_t reason);
+void weft__topic_close_receive(struct topic_core *core, struct topic_stream *stream, uint64_t reason,
+			       uint64_t generation);
+uint64_t weft__topic_next_generation(void);
 void weft__topic_withdrawn_poll(struct topic_core *core, struct topic_stream *stream);
 
 /* ---- offer.c ---- */

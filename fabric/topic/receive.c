@@ -247,7 +247,7 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 	case TOPIC_CLOSE:
 		stream = stream_from(core, peer, id, 0);
 		if (stream)
-			weft__topic_close_receive(core, stream, sequence);
+			weft__topic_close_receive(core, stream, sequence, weft__decode_uint(in, 8));
 		return true;
 	case TOPIC_BARRIER:
 		weft__topic_barrier_receive(core, peer, id, sequence);

@@ -61,6 +61,7 @@ struct topic_stream_offer {
 	uint8_t data_worker;          /* the upstream's, as in topic_route */
 	bool is_from_old_session;     /* see topic_is_old_session; only a bridge sets it */
 	uint64_t head;                /* after the newest message that the upstream knew */
+	uint64_t generation;          /* of the upstream's reader; 0: unknown */
 	struct topic_position lagged; /* where it stood when an offer last showed the sender ahead */
 	/* Subscriptions that were open at resume_ns have had the stream before, and continue at resume_at; 0: none has. */
 	uint64_t resume_at, resume_ns;

@@ -257,12 +257,14 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	weft__encode_uint(&out, topic_max(topic_head(stream), stream->offer.head), 8);
 	if (!reader->peer->member && !topic_is_bridge(reader->peer))
 		weft__encode_uint(&out, reader->peer->status.digest, 8);
-	else if (stream->producer.id)
+	else if (stream->producer.id || reader->generation)
 		weft__encode_uint(&out, 0, 8);
-	if (stream->producer.id) {
+	if (stream->producer.id || reader->generation) {
 		weft__encode_uint(&out, stream->producer.id, 8);
 		weft__encode_uint(&out, stream->producer.offset, 8);
 	}
+	if (reader->generation)
+		weft__encode_uint(&out, reader->generation, 8);
 	return out.len_bytes;
 }
 

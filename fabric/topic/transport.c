@@ -4,6 +4,7 @@
  *
  * A peer can read all of a segment that it has borrowed from, and the rings next to its own. So a bridge with access rules puts no
  * message into a ring, and lends nothing to a user who may not read every topic and blob: that user's streams go over the socket too.
+ * For the same reason, a bridge copies what it forwards between two sessions.
  */
 #include "topic/bridge.h"
 

@@ -112,16 +112,45 @@ static void earlier_messages_pass_and_later_ones_wait_only_until_the_limit(void)
 
 static void streams_that_favour_latency_do_not_wait(void)
 {
-	enum { DROPPING, PRIORITY, BLOCK_LIMIT };
+	enum { LATEST, PRIORITY, BLOCK_LIMIT };
 
-	for (int kind = DROPPING; kind <= BLOCK_LIMIT; kind++) {
-		open_cluster(3, kind == DROPPING);
+	for (int kind = LATEST; kind <= BLOCK_LIMIT; kind++) {
+		open_cluster(3, kind == LATEST);
 		publishers[0]->flags |= kind == PRIORITY ? TOPIC_OFFER_PRIORITY : 0;
 		publishers[0]->block_limit_ns = kind == BLOCK_LIMIT ? TOPIC_BARRIER_NS : 0;
 		request_with_delay(SIM_TO_BRIDGE);
 		CU_ASSERT_EQUAL(served, 2);
 		close_cluster();
 	}
+}
+
+static void a_dropping_subscriber_waits_only_for_a_short_backlog(void)
+{
+	open_cluster(3, 100);
+	request_with_delay(SIM_TO_HOST);
+	CU_ASSERT_EQUAL(served, 0);
+	for (unsigned int i = 1; i < TOPIC_BARRIER_BACKLOG; i++)
+		publish(0);
+	run_for(SHORT_NS);
+	CU_ASSERT_EQUAL(served, 2 * TOPIC_BARRIER_BACKLOG);
+	close_cluster();
+}
+
+static void a_close_that_the_next_offer_overtakes_is_ignored(void)
+{
+	open_cluster(3, 0);
+	request_with_delay(SIM_NO_HOP);
+	sim.delays_closes = true;
+	unsubscribe();
+	run_for(SHORT_NS);
+	subscribe();
+	run_for(2 * SHORT_NS);
+	sim.delays_closes = false;
+	run_for(SHORT_NS);
+	publish(0);
+	run_for(2000 * SIM_MS);
+	CU_ASSERT(replies == 4 && !reports);
+	close_cluster();
 }
 
 static void subscribing_again_at_any_moment_loses_and_reports_nothing(void)
@@ -157,6 +186,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_request_waits_for_the_subscription_on_each_hop),
 		SUITE_CASE(earlier_messages_pass_and_later_ones_wait_only_until_the_limit),
 		SUITE_CASE(streams_that_favour_latency_do_not_wait),
+		SUITE_CASE(a_dropping_subscriber_waits_only_for_a_short_backlog),
+		SUITE_CASE(a_close_that_the_next_offer_overtakes_is_ignored),
 		SUITE_CASE(subscribing_again_at_any_moment_loses_and_reports_nothing),
 		SUITE_CASE(a_stream_that_is_not_offered_again_is_reported),
 	};

@@ -92,8 +92,15 @@ static const struct topic_transport local = {.send = local_send, .send_control =
 
 static void deliver(struct sim_link *link, struct topic_core *core, struct topic_peer *peer)
 {
-	for (struct sim_event *event; (event = dequeue(&link->frames)); free(event))
+	WEFT_LIST_FOR_EACH(at, &link->frames) {
+		struct sim_event *event = WEFT_CONTAINER_OF(at, struct sim_event, link);
+
+		if (sim.delays_closes && event->bytes[TOPIC_HEADER_BYTES - 1] == TOPIC_CLOSE)
+			continue;
+		weft_list_remove(at);
 		weft__topic_receive(core, peer, event->bytes, event->message.len_bytes);
+		free(event);
+	}
 	link->queued = 0;
 }
 

@@ -45,6 +45,7 @@ struct cluster_sim {
 	bool takes_damped_for_dead;   /* a fault that the checks must find */
 	bool drops_notices;           /* between hosts, like version 0.4.0 */
 	enum sim_hop delays_interest; /* its links take other frames only */
+	bool delays_closes;           /* within a host, later frames overtake them */
 	void (*on_refusal)(uint64_t); /* with the stream's id */
 	uint64_t broadcasts, damped, dropped_notices;
 	uint64_t interest_frames; /* between hosts; a broadcast counts once */
