@@ -32,6 +32,8 @@ static bool may_acknowledge_end(struct topic_core *core, struct topic_stream *st
 
 	if (stream->next != stream->end || stream->fan_out.relay) /* its children may still need it */
 		return false;
+	if (stream->barrier.first.version) /* detaching would lift it */
+		return false;
 	if (!core->is_bridge || weft__topic_stream_acked(stream, false) > stream->end)
 		return true;
 	deadline_ns = stream->ended_ns + (has_unreached_host(stream, false) ? TOPIC_FIRST_ANSWER_NS : END_DELAY_NS);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/barrier.h"
 
-#include <weft_internal/replay_topics.h>
+#include "topic/loss.h"
 
 #define HOPS 3u
 
@@ -17,11 +17,25 @@ void weft__topic_barrier_on_subscribe(struct topic_core *core, const char *patte
 		advance(core, &core->barriers.subscribed);
 }
 
-/* The wait would count against a limit on blocking, and interest does not travel with high priority. */
-static bool may_delay(const struct topic_stream *stream)
+/* The wait is short where earlier hops count it against a short limit on blocking, or where interest has a lower priority. */
+static uint64_t timeout_of(const struct topic_stream *stream)
 {
-	return (!stream->block_limit_ns || stream->block_limit_ns > HOPS * TOPIC_BARRIER_NS) &&
-	       !topic_has_priority(stream) && !weft__is_replay_topic(stream->topic);
+	bool has_short_limit = stream->block_limit_ns && stream->block_limit_ns <= HOPS * TOPIC_BARRIER_NS;
+
+	return has_short_limit || topic_has_priority(stream) ? TOPIC_BARRIER_SHORT_NS : TOPIC_BARRIER_NS;
+}
+
+/* After a long wait, an earlier hop would reach the limit first, and overrun the healthy subscribers too. */
+bool weft__topic_barrier_pauses_limit(const struct topic_reader *reader)
+{
+	return topic_is_at_barrier(reader) && reader->acked >= reader->cursor &&
+	       timeout_of(reader->stream) == TOPIC_BARRIER_SHORT_NS;
+}
+
+/* A subscription and the request behind it can both wait for as long as an outage goes unreported. */
+static bool is_recent(const struct topic_core *core, const struct topic_reader *reader, const struct topic_epoch *epoch)
+{
+	return core->now_ns < topic_after(epoch->began_ns + TOPIC_DETECTION_NS, reader->peer->liveness.grace_ns);
 }
 
 static int send_version(struct topic_core *core, const struct topic_reader *reader, topic_send_fn *send)
@@ -37,7 +51,7 @@ static int send_version(struct topic_core *core, const struct topic_reader *read
 int weft__topic_barrier_send(struct topic_core *core, struct topic_reader *reader, topic_send_fn *send)
 {
 	const struct topic_epoch *epoch = topic_epoch_of(core, reader->stream);
-	bool is_wanted = core->now_ns < epoch->began_ns + TOPIC_BARRIER_NS && may_delay(reader->stream);
+	bool is_wanted = is_recent(core, reader, epoch) && !weft__is_replay_topic(reader->stream->topic);
 	int rc = is_wanted ? send_version(core, reader, send) : 0;
 
 	if (rc == 0)
@@ -56,7 +70,7 @@ void weft__topic_barrier_receive(struct topic_core *core, const struct topic_pee
 	barrier = stream->barrier.first.version ? &stream->barrier.rest : &stream->barrier.first;
 	if (!barrier->version)
 		*barrier = (struct topic_barrier){.sequence = stream->next,
-						  .deadline_ns = core->now_ns + TOPIC_BARRIER_NS};
+						  .deadline_ns = core->now_ns + timeout_of(stream)};
 	barrier->version = topic_max(barrier->version, version);
 	/* The stream may have been rewound. */
 	stream->barrier.first.sequence = topic_min(stream->barrier.first.sequence, stream->next);

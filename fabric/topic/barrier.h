@@ -12,8 +12,9 @@
 
 #include "topic/protocol.h"
 
-/* The longest wait on a hop, and the age from which a subscription needs no barrier. */
+/* The longest wait on a hop. The short one fits into the margin that each hop adds to a limit on blocking. */
 #define TOPIC_BARRIER_NS UINT64_C(1000000000)
+#define TOPIC_BARRIER_SHORT_NS UINT64_C(50000000)
 #define TOPIC_BARRIER_BACKLOG 32u
 
 void weft__topic_barrier_on_subscribe(struct topic_core *core, const char *pattern);
@@ -22,6 +23,8 @@ int weft__topic_barrier_send(struct topic_core *core, struct topic_reader *reade
 void weft__topic_barrier_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t version);
 /* Lifts the stream's barriers that are satisfied or have expired. */
 void weft__topic_barrier_poll(struct topic_core *core, struct topic_stream *stream);
+/* Whether the reader's wait does not count against the limit on blocking. */
+bool weft__topic_barrier_pauses_limit(const struct topic_reader *reader);
 /* Before the version of the peer's interest advances. */
 void weft__topic_barrier_on_interest(struct topic_core *core, struct topic_peer *peer);
 /* The groups' announced versions cover all interest that the bridge has received. */
@@ -37,13 +40,13 @@ static inline bool topic_needs_barrier(const struct topic_core *core, const stru
 	return reader->epoch != topic_epoch_of(core, reader->stream)->count;
 }
 
-/* Whether so few messages wait that a reader that drops misses none of them. */
+/* Whether a reader that drops has room for another message. One of depth 1 waits too, until the next message replaces its own. */
 static inline bool topic_has_short_backlog(const struct topic_reader *reader)
 {
 	const struct topic_stream *stream = reader->stream;
 
 	return stream->next - stream->barrier.first.sequence <
-		       topic_min(reader->depth ?: UINT32_MAX, TOPIC_BARRIER_BACKLOG) &&
+		       topic_min(topic_max(reader->depth ?: UINT32_MAX, 2), TOPIC_BARRIER_BACKLOG) &&
 	       stream->queue.large_bytes < TOPIC_QUEUE_LARGE_BYTES / 4;
 }
 

@@ -3,7 +3,7 @@
  * Readers that hold their stream up. Every hop applies the publisher's limit. Hops nearer to the publisher wait a little longer,
  * so that only the subscriber at fault is overrun, and not all those behind the same bridge.
  */
-#include "topic/protocol.h"
+#include "topic/barrier.h"
 
 #include <stdio.h>
 #include <weft/problem.h>
@@ -30,7 +30,8 @@ static void set_overrun(struct topic_reader *reader, bool is_overrun)
 static void limit_reader(struct topic_core *core, struct topic_reader *reader)
 {
 	struct topic_stream *stream = reader->stream;
-	bool is_behind = reader->acked < topic_head(stream) + (reader->peer && stream->end);
+	bool is_behind = reader->acked < topic_head(stream) + (reader->peer && stream->end) &&
+			 !weft__topic_barrier_pauses_limit(reader);
 	bool has_moved = reader->acked != reader->waited_at;
 	uint64_t deadline_ns;
 

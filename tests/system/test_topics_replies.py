@@ -2,6 +2,7 @@
 """Replies for subscriptions that have just opened."""
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -14,7 +15,7 @@ ENV = {"PYTHONPATH": str(BUILD / "apps/bindings/python")}
 LINGER_BYTES = 16 << 20
 SERVE = """
 import contextlib, sys, weft
-with weft.Node() as node, node.subscribe("request") as requests:
+with weft.Node() as node, node.subscribe("request", policy=sys.argv[2]) as requests:
     kept = contextlib.nullcontext(node.publisher("inbox.all")) if sys.argv[1] == "kept" else None
     for _ in range(200):
         topic, number = bytes(requests.receive().data).split()
@@ -23,8 +24,8 @@ with weft.Node() as node, node.subscribe("request") as requests:
     sys.stdin.read()
 """
 REQUEST = """
-import sys, weft
-with weft.Node() as node, node.publisher("request") as requests:
+import json, sys, weft
+with weft.Node() as node, node.publisher("request", **json.loads(sys.argv[2])) as requests:
     requests.wait_for_subscribers()
     for number in range(200):
         topic = sys.argv[1].format(number)
@@ -32,6 +33,18 @@ with weft.Node() as node, node.publisher("request") as requests:
             requests.publish(f"{topic} {number}".encode())
             reply = inbox.receive(timeout=30)
             assert reply.data == b"%d" % number, reply
+"""
+REQUEST_ON_INPUT = """
+import sys, weft
+with weft.Node() as node, node.publisher("request") as requests:
+    requests.wait_for_subscribers()
+    print("ready", flush=True)
+    for number in map(int, sys.stdin):
+        with node.subscribe("inbox.all") as inbox:
+            requests.publish(b"inbox.all %d" % number)
+            print(f"sent {number}.", flush=True)
+            assert inbox.receive(timeout=20).data == b"%d" % number
+        print(f"answered {number}.", flush=True)
 """
 REPLY_ON_INPUT = """
 import sys, weft
@@ -51,8 +64,42 @@ def test_replies_are_delivered_although_requests_race_with_their_subscriptions(c
     first, second, third = cluster.up(3, *(["--data-workers", 2] if layout == "sharded" else []), voters=1)
     if layout == "monitored":
         subscribe(third, "inbox.*")
-    first.start("/usr/bin/python3", "-c", SERVE, publisher, env=ENV, stdin=subprocess.PIPE)
-    (first if layout == "local" else second).run("/usr/bin/python3", "-c", REQUEST, topic, env=ENV)
+    first.start("/usr/bin/python3", "-c", SERVE, publisher, "block", env=ENV, stdin=subprocess.PIPE)
+    (first if layout == "local" else second).run("/usr/bin/python3", "-c", REQUEST, topic, "{}", env=ENV)
+
+
+@pytest.mark.virtual
+@pytest.mark.parametrize("options, policy", [
+    ('{"high_priority": true}', "block"), ('{"block_limit": 1}', "block"), ("{}", "latest")])
+def test_requests_that_favour_latency_get_their_replies(cluster, options, policy):
+    first, second = cluster.up(2, voters=1)
+    first.start("/usr/bin/python3", "-c", SERVE, "kept", policy, env=ENV, stdin=subprocess.PIPE)
+    second.run("/usr/bin/python3", "-c", REQUEST, "inbox.all", options, env=ENV)
+
+
+@pytest.mark.parametrize("outage, side", [
+    ("restart", 0), ("restart", 1), ("stall", 0), ("stall", 1), ("partition", 0)])
+def test_a_request_from_an_outage_gets_its_reply(cluster, outage, side):
+    _, *hosts = cluster.up(3, "--grace", "20s", voters=1)
+    hosts[0].start("/usr/bin/python3", "-c", SERVE, "kept", "block", env=ENV, stdin=subprocess.PIPE)
+    client = hosts[1].start("/usr/bin/python3", "-c", REQUEST_ON_INPUT, env=ENV, stdin=subprocess.PIPE)
+    client.expect("ready")
+    host = hosts[side]
+    begin, end = {
+        "restart": (lambda: cluster.stop(host), lambda: cluster.start(host)),
+        "stall": (lambda: host.member.popen.send_signal(signal.SIGSTOP),
+                  lambda: host.member.popen.send_signal(signal.SIGCONT)),
+        "partition": (lambda: cluster.network.block(*((host, other) for other in cluster.hosts)),
+                      cluster.network.block)}[outage]
+    for number, seconds in enumerate((0.5, 1.5, 2.5, 4)):
+        begin()
+        client.popen.stdin.write(b"%d\n" % number)
+        client.popen.stdin.flush()
+        client.expect(f"sent {number}.")
+        time.sleep(seconds)
+        end()
+        client.expect(f"answered {number}.")
+        cluster.await_ready()
 
 
 def reply_before_the_pattern(cluster, size, stops_subscriber=False):

@@ -5,6 +5,7 @@
 #include "cluster_sim.h"
 #include "suite.h"
 #include "topic/barrier.h"
+#include "topic/loss.h"
 
 #include <CUnit/CUnit.h>
 
@@ -28,8 +29,10 @@ static void run_for(uint64_t duration_ns)
 
 	for (uint64_t end_ns = sim.now_ns + duration_ns; sim.now_ns < end_ns; sim_step()) {
 		for (unsigned int host = 1; host < sim.host_count; host++)
-			for (; weft__topic_take(SESSION(host), &requests[host]); served++)
+			while ((message = weft__topic_take(SESSION(host), &requests[host]))) {
+				served += !message->missed;
 				publish(host);
+			}
 		while (*inbox.pattern && (message = weft__topic_take(CLIENT, &inbox))) {
 			replies += !message->missed;
 			reports += message->missed != 0;
@@ -37,7 +40,7 @@ static void run_for(uint64_t duration_ns)
 	}
 }
 
-static void open_cluster(unsigned int hosts, unsigned int depth)
+static void open_with_options(unsigned int hosts, unsigned int depth, uint8_t flags, uint64_t block_limit_ns)
 {
 	served = replies = reports = 0;
 	sim_open(hosts, "hyparview", TOPIC_GRACE_NS, suite_seed());
@@ -47,7 +50,14 @@ static void open_cluster(unsigned int hosts, unsigned int depth)
 		CU_ASSERT_FATAL(
 			!weft__topic_publisher_open(SESSION(host), host ? "reply" : "request", &publishers[host]));
 	}
+	publishers[0]->flags |= flags;
+	publishers[0]->block_limit_ns = block_limit_ns;
 	run_for(5000 * SIM_MS);
+}
+
+static void open_cluster(unsigned int hosts, unsigned int depth)
+{
+	open_with_options(hosts, depth, 0, 0);
 }
 
 static void subscribe(void)
@@ -110,18 +120,124 @@ static void earlier_messages_pass_and_later_ones_wait_only_until_the_limit(void)
 	close_cluster();
 }
 
-static void streams_that_favour_latency_do_not_wait(void)
+static void streams_that_favour_latency_wait_briefly(void)
 {
-	enum { LATEST, PRIORITY, BLOCK_LIMIT };
+	for (int has_priority = 0; has_priority <= 1; has_priority++)
+		for (enum sim_hop hop = SIM_TO_BRIDGE; hop <= SIM_TO_SESSION; hop++) {
+			open_with_options(3, 0, has_priority ? TOPIC_OFFER_PRIORITY : 0,
+					  has_priority ? 0 : TOPIC_BARRIER_NS);
+			sim.delays_interest = hop;
+			subscribe();
+			publish(0);
+			run_for(TOPIC_BARRIER_SHORT_NS);
+			CU_ASSERT_EQUAL(served, 0);
+			run_for(2 * TOPIC_BARRIER_SHORT_NS);
+			CU_ASSERT_EQUAL(served, 2);
+			close_cluster();
+		}
+}
 
-	for (int kind = LATEST; kind <= BLOCK_LIMIT; kind++) {
-		open_cluster(3, kind == LATEST);
-		publishers[0]->flags |= kind == PRIORITY ? TOPIC_OFFER_PRIORITY : 0;
-		publishers[0]->block_limit_ns = kind == BLOCK_LIMIT ? TOPIC_BARRIER_NS : 0;
-		request_with_delay(SIM_TO_BRIDGE);
+static void the_wait_does_not_count_against_a_limit_on_blocking(void)
+{
+	for (enum sim_hop hop = SIM_TO_BRIDGE; hop <= SIM_TO_SESSION; hop++) {
+		open_with_options(3, 0, 0, 3 * SIM_STEP_NS);
+		sim.delays_interest = hop;
+		subscribe();
+		publish(0);
+		for (unsigned int step = 0; step < 40; step++) {
+			run_for(SIM_STEP_NS);
+			WEFT_LIST_FOR_EACH(at, &requests[1].readers)
+				CU_ASSERT(!WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription)->is_overrun);
+		}
 		CU_ASSERT_EQUAL(served, 2);
 		close_cluster();
 	}
+}
+
+static void a_subscriber_of_the_latest_message_waits_until_there_is_another(void)
+{
+	open_cluster(3, 1);
+	request_with_delay(SIM_TO_HOST);
+	CU_ASSERT_EQUAL(served, 0);
+	publish(0);
+	run_for(SHORT_NS);
+	CU_ASSERT_EQUAL(served, 2);
+	close_cluster();
+}
+
+static void closing_the_publisher_does_not_end_the_wait(void)
+{
+	for (unsigned int depth = 0; depth <= 2; depth++)
+		for (enum sim_hop hop = SIM_TO_BRIDGE; hop <= SIM_TO_SESSION; hop++) {
+			open_cluster(3, depth);
+			request_with_delay(hop);
+			weft__topic_publisher_close(CLIENT, publishers[0]);
+			run_for(SHORT_NS);
+			sim.delays_interest = SIM_NO_HOP;
+			run_for(SHORT_NS);
+			CU_ASSERT(replies == 2 && !reports);
+			close_cluster();
+		}
+}
+
+static void the_message_of_a_closed_publisher_arrives_although_the_interest_never_does(void)
+{
+	for (enum sim_hop hop = SIM_TO_BRIDGE; hop <= SIM_TO_SESSION; hop++) {
+		open_cluster(3, 1);
+		sim.delays_interest = hop;
+		subscribe();
+		publish(0);
+		weft__topic_publisher_close(CLIENT, publishers[0]);
+		run_for(TOPIC_BARRIER_NS + SHORT_NS);
+		CU_ASSERT(served == 2 && !CLIENT->has_undelivered);
+		close_cluster();
+	}
+}
+
+/* The request leaves at the start of the outage or near its end. The interest is delayed when it ends. */
+static void request_during_outage(unsigned int host, bool restarts, uint64_t age_ns, enum sim_hop hop)
+{
+	const uint64_t outage_ns = 2 * TOPIC_BARRIER_NS;
+
+	open_cluster(3, 0);
+	if (restarts)
+		sim_kill(host);
+	else
+		sim_pause(host, outage_ns);
+	subscribe();
+	run_for(age_ns);
+	publish(0);
+	run_for(outage_ns - age_ns);
+	sim.delays_interest = hop;
+	if (restarts)
+		sim_start(host);
+	run_for(SHORT_NS);
+	sim.delays_interest = SIM_NO_HOP;
+	run_for(2 * TOPIC_GRACE_NS);
+	CU_ASSERT_EQUAL(replies, 2);
+	close_cluster();
+}
+
+static void a_request_stays_behind_its_subscription_through_an_outage(void)
+{
+	for (unsigned int host = 0; host < 2; host++)
+		for (enum sim_hop hop = SIM_NO_HOP; hop <= SIM_TO_SESSION; hop++)
+			for (int restarts = 0; restarts <= 1; restarts++) {
+				request_during_outage(host, restarts, 0, hop);
+				request_during_outage(host, restarts, TOPIC_BARRIER_NS + SHORT_NS, hop);
+			}
+}
+
+static void an_old_subscription_delays_nothing(void)
+{
+	open_cluster(3, 0);
+	sim.delays_interest = SIM_TO_BRIDGE;
+	subscribe();
+	run_for(TOPIC_DETECTION_NS + TOPIC_GRACE_NS + SHORT_NS);
+	publish(0);
+	run_for(SHORT_NS);
+	CU_ASSERT_EQUAL(served, 2);
+	close_cluster();
 }
 
 static void a_dropping_subscriber_waits_only_for_a_short_backlog(void)
@@ -185,7 +301,13 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_request_waits_for_the_subscription_on_each_hop),
 		SUITE_CASE(earlier_messages_pass_and_later_ones_wait_only_until_the_limit),
-		SUITE_CASE(streams_that_favour_latency_do_not_wait),
+		SUITE_CASE(streams_that_favour_latency_wait_briefly),
+		SUITE_CASE(the_wait_does_not_count_against_a_limit_on_blocking),
+		SUITE_CASE(a_subscriber_of_the_latest_message_waits_until_there_is_another),
+		SUITE_CASE(closing_the_publisher_does_not_end_the_wait),
+		SUITE_CASE(the_message_of_a_closed_publisher_arrives_although_the_interest_never_does),
+		SUITE_CASE(a_request_stays_behind_its_subscription_through_an_outage),
+		SUITE_CASE(an_old_subscription_delays_nothing),
 		SUITE_CASE(a_dropping_subscriber_waits_only_for_a_short_backlog),
 		SUITE_CASE(a_close_that_the_next_offer_overtakes_is_ignored),
 		SUITE_CASE(subscribing_again_at_any_moment_loses_and_reports_nothing),
