@@ -8,11 +8,9 @@
  * That offer can also overtake the close, since they take different routes. So readers and closes have increasing generation
  * numbers, and a close that is older than the offered reader is ignored.
  */
-#include "topic/protocol.h"
+#include "topic/loss.h"
 
 #include <stdatomic.h>
-
-#define REOFFER_TIMEOUT_NS UINT64_C(1000000000)
 
 /* The counter is shared, because another shard may have had the stream. */
 uint64_t weft__topic_next_generation(void)
@@ -94,23 +92,35 @@ void weft__topic_closes_free(struct topic_core *core, struct topic_peer *peer)
 	peer->window.close_count = peer->window.close_capacity = 0;
 }
 
+/* A recent subscription may be held up by an outage that is not detected yet. */
+static uint64_t reoffer_deadline(const struct topic_core *core, const struct topic_stream *stream)
+{
+	int bit = __builtin_ctzll(weft__topic_loss_filter(stream->topic));
+	uint64_t subscribed_ns = core->is_bridge ? core->losses.subscribed_ns[bit] : core->barriers.subscribed.began_ns;
+
+	return topic_max(core->now_ns + TOPIC_REOFFER_NS, subscribed_ns + TOPIC_DETECTION_NS);
+}
+
 void weft__topic_close_receive(struct topic_core *core, struct topic_stream *stream, uint64_t reason,
 			       uint64_t generation)
 {
 	if (generation && generation < stream->offer.generation)
 		return;
-	if (reason != TOPIC_CLOSE_WITHDRAWN || weft_list_empty(&stream->readers) || stream->next == stream->end) {
+	if (reason != TOPIC_CLOSE_WITHDRAWN || weft_list_empty(&stream->readers)) {
 		weft__topic_stream_detach(core, stream);
 		return;
 	}
 	weft__topic_stream_set_state(core, stream, TOPIC_STREAM_WITHDRAWN, stream->upstream);
-	stream->withdrawn_ns = core->now_ns;
+	stream->reoffer_deadline_ns = reoffer_deadline(core, stream);
 }
 
+/* While the upstream is away, its grace time applies instead. */
 void weft__topic_withdrawn_poll(struct topic_core *core, struct topic_stream *stream)
 {
-	if (weft_list_empty(&stream->readers) || core->now_ns >= stream->withdrawn_ns + REOFFER_TIMEOUT_NS)
+	if (!weft_list_empty(&stream->readers) && topic_is_away(stream->upstream))
+		return;
+	if (weft_list_empty(&stream->readers) || core->now_ns >= stream->reoffer_deadline_ns)
 		weft__topic_stream_detach(core, stream);
 	else
-		topic_wake_at(core, stream, stream->withdrawn_ns + REOFFER_TIMEOUT_NS);
+		topic_wake_at(core, stream, stream->reoffer_deadline_ns);
 }

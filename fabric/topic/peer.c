@@ -210,6 +210,8 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 			reader->heard_ns = core->now_ns;
 		if (has_restarted && stream->upstream == peer)
 			weft__topic_stream_set_state(core, stream, TOPIC_STREAM_UNCONFIRMED, peer);
+		if (stream->upstream == peer)
+			stream->reoffer_deadline_ns = core->now_ns + TOPIC_REOFFER_NS;
 		is_used |= reader || stream->upstream == peer;
 	}
 	weft__topic_interests_refresh(core, peer);

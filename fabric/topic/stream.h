@@ -194,7 +194,8 @@ struct topic_stream {
 	uint64_t owed;          /* blocking subscribers may lack this message for good; 0: none */
 	uint64_t polled_end;    /* end, if next was there in the last poll; else 0 */
 	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
-	uint64_t opened_ns, ended_ns, withdrawn_ns;
+	uint64_t opened_ns, ended_ns;
+	uint64_t reoffer_deadline_ns; /* in TOPIC_STREAM_WITHDRAWN */
 	struct weft_list readers;
 	unsigned int readers_opened;
 	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;

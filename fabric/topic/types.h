@@ -47,6 +47,7 @@
 #define TOPIC_ACK_DELAY_NS UINT64_C(5000000)
 #define TOPIC_LAZY_DELAY_NS (TOPIC_HEARTBEAT_NS / 4)
 #define TOPIC_FIRST_ANSWER_NS UINT64_C(3000000000) /* that an ended stream waits for, if the reader does not block */
+#define TOPIC_REOFFER_NS UINT64_C(1000000000)      /* see close.c */
 #define TOPIC_GRACE_NS UINT64_C(5000000000)
 #define TOPIC_PEER_WINDOW_BYTES ((size_t)64 << 20) /* of our pool that a stopped session can pin */
 #define TOPIC_HOSTS_LENT_MAX 512u                  /* blocks: half of what a session can lend to a bridge */

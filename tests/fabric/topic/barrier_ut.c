@@ -291,7 +291,7 @@ static void a_stream_that_is_not_offered_again_is_reported(void)
 	subscribe();
 	run_for(SHORT_NS);
 	CU_ASSERT_EQUAL(reports, 0);
-	run_for(1000 * SIM_MS);
+	run_for(TOPIC_DETECTION_NS);
 	CU_ASSERT_EQUAL(reports, 2);
 	close_cluster();
 }
