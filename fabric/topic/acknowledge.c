@@ -2,7 +2,7 @@
 /*
  * Acknowledgements: what the receiving side of a hop tells its upstream and when, and what that does with them.
  */
-#include "topic/protocol.h"
+#include "topic/restart.h"
 
 #include <weft/hash.h>
 
@@ -215,6 +215,7 @@ static void accept_ack(struct topic_reader *reader, uint64_t acked)
 	if (acked > reader->acked)
 		reader->heartbeat_ns = 0;
 	reader->acked = acked;
+	topic_restart_on_ack(reader);
 	reader->was_blocking &= acked < stream->next;
 	if (reader->owed && !reader->awaited)
 		settle_owed(reader);
@@ -306,6 +307,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	if (!seek && reader->base == UINT64_MAX) /* meant for an earlier reader */
 		return true;
 	weft__topic_trees_note_ack(core, reader, fields.flags, seek);
+	reader->is_offer_due |= seek && reader->base != UINT64_MAX; /* see barrier.h */
 	if (seek && seek < reader->base) {
 		weft__topic_stream_rewind(stream, seek);
 		reader->base = seek;

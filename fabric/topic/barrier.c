@@ -4,6 +4,8 @@
 #include "topic/loss.h"
 
 #define HOPS 3u
+#define EMPTY_VERSION 1u           /* hosts are not sent it */
+#define UNKNOWN_VERSION UINT64_MAX /* until the next offer */
 
 static void advance(const struct topic_core *core, struct topic_epoch *epoch)
 {
@@ -38,36 +40,32 @@ static bool is_recent(const struct topic_core *core, const struct topic_reader *
 	return core->now_ns < topic_after(epoch->began_ns + TOPIC_DETECTION_NS, reader->peer->liveness.grace_ns);
 }
 
-static int send_version(struct topic_core *core, const struct topic_reader *reader, topic_send_fn *send)
+uint64_t weft__topic_barrier_version(const struct topic_core *core, const struct topic_reader *reader)
 {
+	const struct topic_epoch *epoch = topic_epoch_of(core, reader->stream);
 	const struct topic_group *group = reader->peer->group;
-	const struct topic_route route = topic_route_to(reader);
-	struct weft__encoder out = topic_frame(core, TOPIC_BARRIER, reader->stream->id,
-					       core->data_worker ? group->announced_version : group->version);
 
-	return send(&route, out.buffer, out.len_bytes);
+	if (!epoch->count || !is_recent(core, reader, epoch) || weft__is_replay_topic(reader->stream->topic))
+		return 0;
+	return core->data_worker ? group->announced_version : group->version;
 }
 
 int weft__topic_barrier_send(struct topic_core *core, struct topic_reader *reader, topic_send_fn *send)
 {
-	const struct topic_epoch *epoch = topic_epoch_of(core, reader->stream);
-	bool is_wanted = is_recent(core, reader, epoch) && !weft__is_replay_topic(reader->stream->topic);
-	int rc = is_wanted ? send_version(core, reader, send) : 0;
+	uint64_t version = weft__topic_barrier_version(core, reader);
+	const struct topic_route route = topic_route_to(reader);
+	struct weft__encoder out = topic_frame(core, TOPIC_BARRIER, reader->stream->id, version);
+	int rc = version ? send(&route, out.buffer, out.len_bytes) : 0;
 
 	if (rc == 0)
-		reader->epoch = epoch->count;
+		reader->epoch = topic_epoch_of(core, reader->stream)->count;
 	return rc;
 }
 
-void weft__topic_barrier_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t version)
+static void add(struct topic_core *core, struct topic_stream *stream, uint64_t version)
 {
-	struct topic_stream *stream = weft__topic_stream_find(core, id);
-	struct topic_barrier *barrier;
+	struct topic_barrier *barrier = stream->barrier.first.version ? &stream->barrier.rest : &stream->barrier.first;
 
-	if (!stream || !topic_is_fed_by(stream, peer) ||
-	    version <= 1) /* version 1 is empty, and hosts are not sent it */
-		return;
-	barrier = stream->barrier.first.version ? &stream->barrier.rest : &stream->barrier.first;
 	if (!barrier->version)
 		*barrier = (struct topic_barrier){.sequence = stream->next,
 						  .deadline_ns = core->now_ns + timeout_of(stream)};
@@ -81,12 +79,37 @@ void weft__topic_barrier_receive(struct topic_core *core, const struct topic_pee
 	topic_touch(core, stream);
 }
 
+void weft__topic_barrier_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t version)
+{
+	struct topic_stream *stream = weft__topic_stream_find(core, id);
+
+	if (stream && topic_is_fed_by(stream, peer) && version > EMPTY_VERSION)
+		add(core, stream, version);
+}
+
+/* An upstream that sends no generation sends no barriers either. */
+void weft__topic_barrier_on_resync(struct topic_core *core, struct topic_stream *stream)
+{
+	if (stream->state == TOPIC_STREAM_RECEIVING && stream->offer.generation &&
+	    !weft__is_replay_topic(stream->topic))
+		add(core, stream, UNKNOWN_VERSION);
+}
+
+void weft__topic_barrier_on_offer(struct topic_stream *stream, uint64_t version)
+{
+	if (stream->barrier.first.version == UNKNOWN_VERSION)
+		stream->barrier.first.version = topic_max(version, EMPTY_VERSION);
+	if (stream->barrier.rest.version == UNKNOWN_VERSION)
+		stream->barrier.rest.version = topic_max(version, EMPTY_VERSION);
+}
+
 static bool must_wait(const struct topic_core *core, const struct topic_stream *stream)
 {
 	const struct topic_barrier *barrier = &stream->barrier.first;
 	const struct topic_peer *peer = stream->upstream;
 
-	if (stream->state != TOPIC_STREAM_RECEIVING || topic_is_away(peer) || core->now_ns >= barrier->deadline_ns)
+	if (stream->state != TOPIC_STREAM_RECEIVING || topic_is_away(peer) || core->now_ns >= barrier->deadline_ns ||
+	    barrier->version == EMPTY_VERSION)
 		return false;
 	return peer->interest.version < barrier->version ||
 	       (core->is_bridge && peer->barrier.propagated_version < barrier->version);

@@ -4,8 +4,10 @@
  * subscription for its reply. Interest and data take different routes. So on each hop a barrier frame precedes the message, with
  * the version of the sender's interest, and the receiver holds the message until it has that version and has passed it on.
  *
- * The receiver waits because the publisher may not poll again, and would need a round trip. Trees carry no barriers, and
- * a lost barrier is resent only with retransmitted data.
+ * The receiver waits because the publisher may not poll again, and would need a round trip. Trees carry no barriers.
+ *
+ * The loss of a barrier leaves no gap in the data. So a receiver that may have lost frames assumes one, and its seek is answered
+ * by an offer that has the version.
  */
 #ifndef WEFT_TOPIC_BARRIER_H
 #define WEFT_TOPIC_BARRIER_H
@@ -18,9 +20,14 @@
 #define TOPIC_BARRIER_BACKLOG 32u
 
 void weft__topic_barrier_on_subscribe(struct topic_core *core, const char *pattern);
+/* The version that the reader's peer has to wait for, or 0. */
+uint64_t weft__topic_barrier_version(const struct topic_core *core, const struct topic_reader *reader);
 /* Call it if topic_needs_barrier, after the interest is announced. It overwrites core->frame. Errors as send. */
 int weft__topic_barrier_send(struct topic_core *core, struct topic_reader *reader, topic_send_fn *send);
 void weft__topic_barrier_receive(struct topic_core *core, const struct topic_peer *peer, uint64_t id, uint64_t version);
+/* Frames from the stream's upstream may have been lost. */
+void weft__topic_barrier_on_resync(struct topic_core *core, struct topic_stream *stream);
+void weft__topic_barrier_on_offer(struct topic_stream *stream, uint64_t version);
 /* Lifts the stream's barriers that are satisfied or have expired. */
 void weft__topic_barrier_poll(struct topic_core *core, struct topic_stream *stream);
 /* Whether the reader's wait does not count against the limit on blocking. */

@@ -2,7 +2,9 @@
 /*
  * Receiving offers, which open streams and give them their upstream, and refusing those that there is no room for.
  */
+#include "topic/barrier.h"
 #include "topic/loss.h"
+#include "topic/restart.h"
 
 #include <weft/problem.h>
 
@@ -28,6 +30,9 @@ bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out)
 	out->producer.id = weft__decode_uint(in, 8);
 	out->producer.offset = weft__decode_uint(in, 8);
 	out->generation = weft__decode_uint(in, 8);
+	out->barrier_version = weft__decode_uint(in, 8);
+	out->restart_sequence = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
+	out->restart_age_ns = topic_min(weft__decode_uint(in, 8), INT64_MAX);
 	return out->producer.offset < TOPIC_SEQUENCE_MAX;
 }
 
@@ -152,14 +157,18 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	stream->offer.is_from_old_session = core->is_bridge && topic_is_old_session(peer) && !offer.head;
 	if (!topic_is_fed_by(stream, peer))
 		stream->offer.generation = 0;
-	if (!topic_is_fed_by(stream, peer) || (stream->offer.generation && offer.generation > stream->offer.generation))
+	if (!topic_is_fed_by(stream, peer) ||
+	    (stream->offer.generation && offer.generation > stream->offer.generation)) {
+		weft__topic_restart_receive(core, stream, &offer, known);
 		attach(core, stream, peer, start);
-	else if (offer.sent == UINT64_MAX ||
-		 (offer.sent > stream->next && !is_flush && !topic_is_stalled(stream) && !stream->receive.wanted_bytes))
+	} else if (offer.sent == UINT64_MAX || (offer.sent > stream->next && !is_flush && !topic_is_stalled(stream) &&
+						!stream->receive.wanted_bytes)) {
 		note_lag(stream);
+	}
 	stream->offer.generation = topic_max(stream->offer.generation, offer.generation);
 	/* After attach, whose readers are owed everything from start on. Later ones are owed nothing that is on its way. */
 	stream->offer.head = topic_max(stream->offer.head, offer.head);
+	weft__topic_barrier_on_offer(stream, offer.barrier_version);
 	weft__topic_stream_flush(core, stream, offer.flush_end);
 	if (offer.end && !stream->end)
 		weft__topic_stream_end(core, stream, offer.end);

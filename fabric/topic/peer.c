@@ -10,7 +10,9 @@
  * A bridge that is stopped or hangs keeps its socket open, so a session that waits for it probes it. One that does not answer is
  * silent: away, but its streams to us stay attached, because it would not know that it has to offer them again.
  */
+#include "topic/barrier.h"
 #include "topic/loss.h"
+#include "topic/restart.h"
 
 #include <limits.h>
 #include <weft/hash.h>
@@ -109,8 +111,10 @@ void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer)
 
 		if (reader)
 			reader->is_offer_due = true;
-		if (stream->upstream == peer)
+		if (stream->upstream == peer) {
 			topic_request_ack(stream, TOPIC_ACK_SEEK);
+			weft__topic_barrier_on_resync(core, stream);
+		}
 		if (reader || stream->upstream == peer)
 			topic_touch(core, stream);
 	}
@@ -164,8 +168,9 @@ void weft__topic_peer_heard(struct topic_core *core, struct topic_peer *peer)
 		weft__topic_peer_resume(core, peer, false);
 }
 
-static void restart_reader(struct topic_reader *reader)
+static void restart_reader(const struct topic_core *core, struct topic_reader *reader)
 {
+	weft__topic_restart_begin(core, reader);
 	/* A bridge acknowledges 0 while one of its blocking readers has not answered, and so is not counted. */
 	if (!reader->awaited)
 		reader->awaited = reader->acked && reader->subscribers ? reader->subscribers : TOPIC_AWAITED_UNKNOWN;
@@ -202,7 +207,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 		struct topic_reader *reader = weft__topic_reader_find(stream, peer);
 
 		if (reader && has_restarted)
-			restart_reader(reader);
+			restart_reader(core, reader);
 		/* What the reader lacks may have been dropped here, so its seek must go upstream. */
 		if (reader && (was_timed_out || reader->has_primary))
 			reader->base = UINT64_MAX;

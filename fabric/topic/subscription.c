@@ -3,6 +3,7 @@
  * Subscriptions: readers that hand messages, and reports of missed ones, to the application.
  */
 #include "topic/barrier.h"
+#include "topic/restart.h"
 #include "topic/run.h"
 
 #include <weft_internal/replay_topics.h>
@@ -42,6 +43,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
 	if (core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns)
 		reader->start = 1;
+	reader->start = topic_min(reader->start, weft__topic_restart_owed(core, stream, subscription));
 	reader->cursor = reader->acked = reader->start - topic_min(subscription->history, reader->start - 1);
 	if (stream->offer.resume_at && subscription->opened_ns <= stream->offer.resume_ns)
 		resume(reader);

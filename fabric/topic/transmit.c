@@ -5,6 +5,7 @@
 #include "topic/aggregate.h"
 #include "topic/barrier.h"
 #include "topic/loss.h"
+#include "topic/restart.h"
 #include "topic/step.h"
 
 #define FRAMES_PER_POLL 16u /* for each reader */
@@ -263,8 +264,11 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 		weft__encode_uint(&out, stream->producer.id, 8);
 		weft__encode_uint(&out, stream->producer.offset, 8);
 	}
-	if (reader->generation)
+	if (reader->generation) {
 		weft__encode_uint(&out, reader->generation, 8);
+		weft__encode_uint(&out, weft__topic_barrier_version(core, reader), 8);
+		weft__topic_restart_encode(core, reader, &out);
+	}
 	return out.len_bytes;
 }
 

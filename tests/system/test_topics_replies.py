@@ -7,7 +7,7 @@ import time
 import pytest
 
 from harness import BUILD
-from topic_helpers import subscribe
+from topic_helpers import publish, subscribe
 
 pytestmark = pytest.mark.full
 
@@ -100,6 +100,25 @@ def test_a_request_from_an_outage_gets_its_reply(cluster, outage, side):
         end()
         client.expect(f"answered {number}.")
         cluster.await_ready()
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_a_subscriber_whose_first_offer_is_lost_with_a_weftd_misses_nothing(cluster, workers):
+    _, first, second = cluster.up(3, "--grace", "60s", "--data-workers", workers, voters=1)
+    local = subscribe(first, "feed.numbers")
+    feed = publish(first, "feed.numbers")
+    feed.send(1, 1)
+    local.expect("feed.numbers 1")
+    feed.popen.send_signal(signal.SIGSTOP)
+    remote = subscribe(second, "feed.>")
+    first.run("weft", "pub", "--wait", 2, "feed.numbers", input="weftd has the pattern\n")
+    first.member.popen.send_signal(signal.SIGSTOP)
+    feed.popen.send_signal(signal.SIGCONT)
+    for number in range(2, 10):  # the first may precede the pattern
+        feed.send(number, number)
+        local.expect(f"feed.numbers {number}")
+    cluster.restart(first, how=signal.SIGKILL)
+    remote.expect("".join(f"feed.numbers {number}\n" for number in range(4, 10)))
 
 
 def reply_before_the_pattern(cluster, size, stops_subscriber=False):

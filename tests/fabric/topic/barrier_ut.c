@@ -296,6 +296,105 @@ static void a_stream_that_is_not_offered_again_is_reported(void)
 	close_cluster();
 }
 
+static void a_partition_right_after_subscribing_again_is_not_reported(void)
+{
+	for (unsigned int steps = 0; steps < 6; steps++) {
+		open_cluster(3, 0);
+		request_with_delay(SIM_NO_HOP);
+		unsubscribe();
+		run_for(2 * SIM_STEP_NS);
+		sim.delays_interest = SIM_TO_HOST;
+		subscribe();
+		run_for(steps * SIM_STEP_NS);
+		weft_overlay_sim_partition(sim.overlay, 0, 1);
+		run_for(TOPIC_GRACE_NS);
+		weft_overlay_sim_partition(sim.overlay, 0, 0);
+		sim.delays_interest = SIM_NO_HOP;
+		publish(0);
+		run_for(2 * TOPIC_GRACE_NS);
+		CU_ASSERT(replies == 4 && !reports);
+		close_cluster();
+	}
+}
+
+static void a_request_waits_although_its_barrier_is_lost(void)
+{
+	open_cluster(3, 0);
+	sim.drops_barriers = true;
+	request_with_delay(SIM_TO_HOST);
+	CU_ASSERT_EQUAL(served, 0);
+	sim.delays_interest = SIM_NO_HOP;
+	run_for(SHORT_NS);
+	CU_ASSERT(replies == 2 && !reports);
+	close_cluster();
+}
+
+static void lost_frames_do_not_make_a_message_wait_without_a_new_subscription(void)
+{
+	open_cluster(3, 0);
+	subscribe();
+	run_for(TOPIC_DETECTION_NS + TOPIC_GRACE_NS + SHORT_NS);
+	sim.drops_barriers = true;
+	publish(0);
+	run_for(SHORT_NS);
+	CU_ASSERT(replies == 2 && !reports);
+	close_cluster();
+}
+
+static void restart(unsigned int host)
+{
+	sim_kill(host);
+	run_for(SHORT_NS);
+	sim_start(host);
+}
+
+/* The feed of host 1 is busy, and each of its messages is owed once its session has the pattern. */
+static void restart_after_subscribing(unsigned int host, unsigned int steps)
+{
+	unsigned int owed = 0;
+
+	open_cluster(3, 0);
+	publish(1);
+	run_for(SHORT_NS);
+	subscribe();
+	for (unsigned int step = 0; step < 20; step++) {
+		if (step == steps)
+			sim_kill(host);
+		owed += !weft_list_empty(&publishers[1]->readers);
+		publish(1);
+		run_for(SIM_STEP_NS);
+	}
+	sim_start(host);
+	run_for(2 * TOPIC_GRACE_NS);
+	CU_ASSERT(replies == owed && !reports);
+	close_cluster();
+}
+
+static void a_restart_before_the_first_offer_has_arrived_loses_nothing(void)
+{
+	for (unsigned int host = 0; host < 2; host++)
+		for (unsigned int steps = 0; steps < 8; steps++)
+			restart_after_subscribing(host, steps);
+}
+
+static void a_subscription_after_a_restart_gets_no_earlier_messages(void)
+{
+	for (unsigned int host = 0; host < 2; host++) {
+		open_cluster(3, 0);
+		request_with_delay(SIM_NO_HOP);
+		restart(host);
+		publish(1);
+		run_for(2 * TOPIC_GRACE_NS);
+		unsubscribe();
+		run_for(SHORT_NS);
+		publish(1);
+		subscribe();
+		run_for(SHORT_NS);
+		CU_ASSERT(replies == 3 && !reports);
+		close_cluster();
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -312,6 +411,11 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_close_that_the_next_offer_overtakes_is_ignored),
 		SUITE_CASE(subscribing_again_at_any_moment_loses_and_reports_nothing),
 		SUITE_CASE(a_stream_that_is_not_offered_again_is_reported),
+		SUITE_CASE(a_partition_right_after_subscribing_again_is_not_reported),
+		SUITE_CASE(a_request_waits_although_its_barrier_is_lost),
+		SUITE_CASE(lost_frames_do_not_make_a_message_wait_without_a_new_subscription),
+		SUITE_CASE(a_restart_before_the_first_offer_has_arrived_loses_nothing),
+		SUITE_CASE(a_subscription_after_a_restart_gets_no_earlier_messages),
 	};
 
 	return suite_main("barriers", cases, SUITE_COUNT(cases), argc, argv);

@@ -13,6 +13,8 @@ static const struct topic_limits limits = {.streams = 16,
 					   .tombstone_ns = 12000 * SIM_MS,
 					   .heap_bytes = (size_t)4 * TOPIC_BLOCK_BYTES};
 
+const struct topic_limits *sim_limits = &limits;
+
 /* A frame on a local link, or a callback of the overlay. */
 struct sim_event {
 	struct weft_list link;
@@ -117,6 +119,8 @@ static int host_control(struct topic_peer *peer, const void *frame, size_t len_b
 		sim.dropped_notices++;
 		return 0;
 	}
+	if (sim.drops_barriers && ((const uint8_t *)frame)[TOPIC_HEADER_BYTES - 1] == TOPIC_BARRIER)
+		return 0;
 	if (is_delayed(SIM_TO_HOST, frame))
 		return -WEFT_EAGAIN;
 	observe(frame);
@@ -201,7 +205,8 @@ static void handle(struct sim_host *host, const struct sim_event *event)
 					  : weft__topic_host_find(&host->hosts, event->member.id);
 	if (!topic_host_is_up(peer))
 		return;
-	if (event->kind == EVENT_UNDELIVERED || event->message.missed)
+	if (event->kind == EVENT_UNDELIVERED || event->message.missed ||
+	    (sim.drops_barriers && event->bytes[TOPIC_HEADER_BYTES - 1] == TOPIC_BATCH))
 		weft__topic_peer_resync(core, &peer->peer);
 	if (event->kind == EVENT_FRAME)
 		weft__topic_receive(core, &peer->peer, event->bytes, event->message.len_bytes);
@@ -217,7 +222,7 @@ static void ignore_host(struct topic_host *host)
 static void init_core(struct topic_core *core)
 {
 	weft__topic_core_init(core, weft_node_worker(sim.node, 0), weft_random_next(&sim.random));
-	core->limits = limits;
+	core->limits = *sim_limits;
 	core->grace_ns = sim.grace_ns;
 	core->now_ns = sim.now_ns;
 }

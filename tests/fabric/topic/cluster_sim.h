@@ -44,6 +44,7 @@ struct cluster_sim {
 	struct sim_host hosts[SIM_HOSTS_MAX];
 	bool takes_damped_for_dead;   /* a fault that the checks must find */
 	bool drops_notices;           /* between hosts, like version 0.4.0 */
+	bool drops_barriers;          /* between hosts. Each batch then counts as following a loss */
 	enum sim_hop delays_interest; /* its links take other frames only */
 	bool delays_closes;           /* within a host, later frames overtake them */
 	void (*on_refusal)(uint64_t); /* with the stream's id */
@@ -52,6 +53,7 @@ struct cluster_sim {
 };
 
 extern struct cluster_sim sim;
+extern const struct topic_limits *sim_limits; /* a test may replace them before sim_open */
 
 void sim_open(unsigned int hosts, const char *topology, uint64_t grace_ns, uint64_t seed);
 /* Subscriptions must have been removed. */

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * After a bridge has restarted, a subscription asks for the messages after the last one that it has had. One whose first offer was
+ * lost with the bridge has no such position. So the upstream's offers say up to where it has had acknowledgements, and when the
+ * bridge was lost. Later hops pass that on, and the subscriptions that are older start there.
+ */
+#ifndef WEFT_TOPIC_RESTART_H
+#define WEFT_TOPIC_RESTART_H
+
+#include "topic/protocol.h"
+
+/* The reader's peer has restarted. */
+void weft__topic_restart_begin(const struct topic_core *core, struct topic_reader *reader);
+/* Appends the offer's optional fields. */
+void weft__topic_restart_encode(const struct topic_core *core, const struct topic_reader *reader,
+				struct weft__encoder *out);
+/* For an offer that attaches the stream. The messages below known have been here before. */
+void weft__topic_restart_receive(const struct topic_core *core, struct topic_stream *stream,
+				 const struct topic_offer *offer, uint64_t known);
+/* The first message that the subscription is owed, or UINT64_MAX. */
+uint64_t weft__topic_restart_owed(const struct topic_core *core, const struct topic_stream *stream,
+				  const struct topic_subscription *subscription);
+
+/* A bridge acknowledges 0 while one of its blocking readers has not answered. */
+static inline void topic_restart_on_ack(struct topic_reader *reader)
+{
+	if (reader->acked)
+		reader->restart = (struct topic_restart){topic_max(reader->restart.sequence, reader->acked), 0};
+}
+
+#endif
