@@ -155,6 +155,12 @@ def test_a_healthy_rank_waits_for_a_late_one_in_a_handler_and_at_sys_exit(hosts,
     assert passed(ranks) == [(0, 1), (0, 0)]
 
 
+@pytest.mark.parametrize("scenario", ["autocast"])
+def test_a_scenario_passes_on_two_hosts(hosts, env, scenario):
+    ranks = start_ranks(hosts, env, scenario)
+    assert passed(ranks) == [(0, 1)] * 2, [rank.stderr for rank in ranks]
+
+
 EXIT_STATUS = """
 import atexit, sys, types
 sys.modules["weft_torch"] = package = types.ModuleType("weft_torch")

@@ -585,6 +585,15 @@ def destroy_during_exception():
     assert tensor == 2
 
 
+def autocast():
+    blocks, output = [torch.ones(2, dtype=torch.float16)] * size, torch.zeros(2, dtype=torch.float16)
+    with torch.autocast("cpu", torch.bfloat16):
+        dist.scatter(output, None if rank else blocks, 0)
+        assert (output == 1).all()
+        dist.reduce_scatter(output, blocks)
+        assert (output == size).all()
+
+
 dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:

@@ -94,7 +94,8 @@ def unpack(source: Tensor, tensor: Tensor, divisor: int = 1) -> None:
 
 
 def concatenated(blocks: Sequence[Tensor]) -> Tensor:
-    return torch.cat([block.detach().reshape(-1) for block in blocks])
+    result = blocks[0].new_empty(sum(block.numel() for block in blocks))
+    return torch.cat([block.detach().reshape(-1) for block in blocks], out=result)  # autocast skips calls with `out`
 
 
 def pointer(tensor: Tensor) -> Any:
