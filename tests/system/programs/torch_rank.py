@@ -594,6 +594,14 @@ def autocast():
         assert (output == size).all()
 
 
+def tied_weights():
+    def coalesced(group):
+        tensor = values(6) + 4
+        dist.all_reduce_coalesced([tensor, other := values(2), tensor.detach()], group=group)
+        return tensor, other
+    compare(coalesced)
+
+
 dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The process group. Each collective checks its arguments at once, and reads its tensors only when its turn comes."""
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from weft._base import lib
@@ -105,7 +106,17 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
 
     @operation("all_reduce")
     def allreduce_coalesced(self, tensors: Tensors, opts: Any = None) -> Work:
-        return self._submit_all([self._allreduce(tensor, opts) for tensor in tensors], tensors, opts)
+        loads, reductions, stores, addresses = [], [], [], set()
+        for tensor in tensors:
+            memory = tensor
+            if not tensor.is_sparse:
+                if check_dense(tensor).data_ptr() in addresses:  # tied weights must not be reduced twice
+                    memory = tensor.new_empty(tensor.shape)
+                    loads.append(partial(unpack, tensor, memory))
+                    stores.append(partial(unpack, memory, tensor))
+                addresses.add(tensor.data_ptr())
+            reductions.append(self._allreduce(memory, opts))
+        return self._submit_all([*loads, *reductions, *stores], tensors, opts)
 
     def _reduce(self, output: Tensor, tensor: Tensor, root: int, opts: Any) -> Operation:
         how = reduction_of(check_dense(tensor), opts)
