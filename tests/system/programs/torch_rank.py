@@ -15,6 +15,7 @@ from unittest import mock
 
 import torch
 import torch.distributed as dist
+from torch.multiprocessing.reductions import StorageWeakRef
 from torch.nn.parallel import DistributedDataParallel
 
 BACKEND = os.environ.get("BACKEND", "weft")
@@ -600,6 +601,24 @@ def tied_weights():
         dist.all_reduce_coalesced([tensor, other := values(2), tensor.detach()], group=group)
         return tensor, other
     compare(coalesced)
+
+
+def message_memory():
+    """The group keeps a tensor while its message is pending, and no longer."""
+    tensors = [values(1000) for _ in range(20)]
+    storages = [StorageWeakRef(tensor.untyped_storage()) for tensor in tensors]
+    works = [dist.irecv(tensor, 0) if rank else dist.isend(tensor, 1) for tensor in tensors]
+    while works:
+        works.pop().wait()
+    tensors.clear()
+    assert all(storage.expired() for storage in storages)
+    if rank == 0:
+        dist.isend(torch.full((1 << 20,), 7.0), 1)
+    dist.barrier()
+    if rank == 1:
+        dist.recv(tensor := torch.zeros(1 << 20), 0)
+        assert (tensor == 7).all()
+    dist.barrier()
 
 
 dist.init_process_group(BACKEND)

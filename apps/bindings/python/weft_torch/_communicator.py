@@ -5,6 +5,7 @@ import os
 import sys
 import threading
 import time
+import weakref
 from collections import deque
 from collections.abc import Callable
 from datetime import timedelta
@@ -34,8 +35,9 @@ class Communicator:
         self._applied_timeout: timedelta | None = None
         self._closed = False
         self._queue: deque[tuple[Operation, CollectiveWork]] = deque()  # the first one is running
-        self._messages: deque[MessageWork] = deque()
+        self._messages: deque[weakref.ref[MessageWork]] = deque()  # in the order in which to test them
         self._changed = threading.Condition()  # guards the three above, and the end of self.job
+        self._pending_messages: set[MessageWork] = set()
         self._running = threading.Lock()  # held during an operation
         self.thread: threading.Thread | None = None  # started by the first asynchronous collective
         self._bootstrap = bootstrap_frame()
@@ -112,23 +114,21 @@ class Communicator:
 
     def _release_messages(self, count: int) -> None:
         """Tests up to count requests, in rotation, and drops those that are complete."""
-        for _ in range(min(count, len(self._messages))):
-            if self._messages[0].is_completed():
-                self._messages.popleft()
-            else:
-                self._messages.rotate(-1)
+        for _ in range(count):
+            if self._messages and (work := self._messages.popleft()()) and not work.is_completed():
+                self._messages.append(weakref.ref(work))
 
     def start_message(self, tensor: Tensor, rank: int, tag: int, receives: bool) -> MessageWork:
         if not 0 <= tag < 2**32:
             raise ValueError(f"a tag must be from 0 to 2**32 - 1, not {tag}")
-        work = MessageWork(check_dense(tensor), receives, self.timeout, self.abort)
         self._check_open()
+        work = MessageWork(check_dense(tensor), receives, self.timeout, self.abort, self._pending_messages)
         with self._changed:
             self._check_open()
             self._release_messages(2)
-            self._messages.append(work)
             self.call(lib.weft_job_irecv if receives else lib.weft_job_isend, rank, tag, pointer(work.memory),
                       work.memory.nbytes, work.request)
+            self._messages.append(weakref.ref(work))
         return work
 
     def abort(self) -> None:

@@ -95,13 +95,15 @@ class CollectiveWork(Work):
 
 @uncompiled_methods
 class MessageWork(Work):
-    """A send or a receive, which the C library completes. It must be kept until then, since it holds the memory."""
+    """A send or a receive, which the C library completes. `pending` keeps it, and its memory, until then."""
 
-    def __init__(self, tensor: Tensor, receives: bool, timeout: timedelta, abort: Callable[[], None]) -> None:
+    def __init__(self, tensor: Tensor, receives: bool, timeout: timedelta, abort: Callable[[], None],
+                 pending: set["MessageWork"]) -> None:
         super().__init__([tensor] if receives else [])
         self.memory, self.request = packed(tensor).detach(), ffi.new("struct weft_job_request **")
         self._status, self._lock = ffi.new("struct weft_job_status *"), threading.Lock()
-        self._timeout, self._abort = timeout, abort
+        self._timeout, self._abort, self._pending = timeout, abort, pending
+        pending.add(self)
 
     def _poll(self, deadline_ns: int) -> bool:
         if not self.request[0]:
@@ -113,6 +115,7 @@ class MessageWork(Work):
             self._error = backend_error()
         elif self._outputs and self._outputs[0].data_ptr() != self.memory.data_ptr():
             unpack(self.memory, self._outputs[0])
+        self._pending.discard(self)
         return True
 
     def is_completed(self) -> bool:
