@@ -9,6 +9,7 @@ import os
 import pickle
 import signal
 import sys
+import threading
 import time
 from datetime import timedelta
 from unittest import mock
@@ -619,6 +620,64 @@ def message_memory():
         dist.recv(tensor := torch.zeros(1 << 20), 0)
         assert (tensor == 7).all()
     dist.barrier()
+
+
+def interrupt(call, handler):
+    """Rank 0 gets a signal in the call, which rank 1 joins only after sending it. Rank 1 runs the handler last."""
+    signal.signal(signal.SIGUSR1, lambda *_: handler())
+    dist.broadcast(pid := torch.tensor(os.getpid()), 0, gloo)
+    if rank:
+        dist.recv(values(1), 0, gloo)
+        os.kill(int(pid), signal.SIGUSR1)
+        call()
+        handler()
+        return
+    main = threading.current_thread()
+
+    def report_wait():
+        while sys._current_frames()[main.ident].f_code.co_name not in ("call", "wait", "_poll"):
+            time.sleep(0.1)
+        time.sleep(0.5)
+        dist.send(values(1), 1, gloo)
+    threading.Thread(target=report_wait).start()
+    call()
+
+
+def signal_handler():
+    group, first, second = dist.new_group(), torch.ones(1), torch.ones(1)
+
+    def handler():
+        dist.barrier(group)
+        dist.all_reduce(second, group=group, async_op=True).wait()
+        dist.destroy_process_group(group)
+    interrupt(lambda: dist.all_reduce(first, group=group), handler)
+    assert first == second == 2
+
+
+def frequent_signals():
+    """A handler uses the group wherever the signal finds the main thread."""
+    group, handled = dist.new_subgroups(1)[0], []
+
+    def handler(*_):
+        handled.append(dist.barrier(group, async_op=True).wait())
+        signal.setitimer(signal.ITIMER_REAL, 0.0003 if len(handled) < 2000 else 0)
+    signal.signal(signal.SIGALRM, handler)
+    handler()
+    while len(handled) < 2000:
+        dist.barrier(group)
+        dist.barrier(group, async_op=True).wait()
+
+
+def destroy_in_callback():
+    group, tensor = dist.new_group(), torch.ones(1)
+    if rank:
+        dist.barrier(gloo)
+    first, _ = dist.barrier(group, async_op=True), dist.all_reduce(tensor, group=group, async_op=True)
+    destroyed = first.get_future().then(lambda _: dist.destroy_process_group(group))
+    if not rank:
+        dist.barrier(gloo)
+    destroyed.wait()
+    assert tensor == 2
 
 
 dist.init_process_group(BACKEND)

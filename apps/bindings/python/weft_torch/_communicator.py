@@ -1,5 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The job of one process group: the order of its operations, the thread for asynchronous ones, and its end."""
+"""The job of one process group: the order of its operations, the thread for asynchronous ones, and its end.
+
+A signal handler may use or destroy the group while its thread is inside a method here, though never inside a C call.
+So the locks are reentrant, and the group's thread needs none but `_running`.
+"""
 import logging
 import os
 import sys
@@ -10,6 +14,7 @@ from collections import deque
 from collections.abc import Callable
 from datetime import timedelta
 from math import inf
+from queue import SimpleQueue
 from typing import Any
 
 from weft._base import at_exit, close_at_exit, lib
@@ -36,9 +41,10 @@ class Communicator:
         self._closed = False
         self._queue: deque[tuple[Operation, CollectiveWork]] = deque()  # the first one is running
         self._messages: deque[weakref.ref[MessageWork]] = deque()  # in the order in which to test them
-        self._changed = threading.Condition()  # guards the three above, and the end of self.job
+        self._lock = threading.RLock()  # guards the three above, and the end of self.job
         self._pending_messages: set[MessageWork] = set()
-        self._running = threading.Lock()  # held during an operation
+        self._running: Any = threading.RLock()  # held during an operation; the type stubs lack _is_owned
+        self._wakeups: SimpleQueue[bool] = SimpleQueue()  # False ends the thread
         self.thread: threading.Thread | None = None  # started by the first asynchronous collective
         self._bootstrap = bootstrap_frame()
         self._opened_at = time.monotonic()
@@ -54,12 +60,16 @@ class Communicator:
             raise backend_error("the process group has been destroyed, or belongs to the parent process")
 
     def call(self, function: Any, *arguments: Any) -> None:
+        if not self.job:
+            self._check_open()
         if function(self.job, *arguments) < 0:
             raise backend_error()
 
     def apply_timeout(self, timeout: timedelta) -> None:
         """Only within an operation, for the rest of it."""
-        lib.weft_job_set_timeout(self.job, nanoseconds(timeout))
+        timeout_ns = nanoseconds(timeout)
+        if self.job:
+            lib.weft_job_set_timeout(self.job, timeout_ns)
         self._applied_timeout = timeout
 
     def _attempt(self, operation: Operation) -> Exception | None:
@@ -69,7 +79,8 @@ class Communicator:
             operation()
             return None
         except Exception as error:
-            lib.weft_job_abort(self.job)  # or the other ranks would match this collective with our next one
+            if self.job:
+                lib.weft_job_abort(self.job)  # or the other ranks would match this collective with our next one
             return error
 
     def submit(self, operation: Operation, outputs: list[Tensor], opts: Any) -> Work:
@@ -82,35 +93,44 @@ class Communicator:
                     raise error
             return FinishedWork(outputs)
         work = CollectiveWork(outputs, self._progress)
-        with self._changed:
+        with self._lock:
             self._check_open()
             if not self.thread:
                 (thread := threading.Thread(target=self._serve, name="weft-collectives", daemon=True)).start()
                 self.thread = thread
             self._queue.append((operation, work))
-            self._changed.notify()
+            self._wakeups.put(True)
         self._progress(work)
         return work
 
-    def _progress(self, work: Work) -> None:
-        """A future's callback runs on the group's thread, so it must itself run what it may wait for."""
-        while threading.current_thread() is self.thread and not work.is_completed():
-            self._run_next()
+    def _blocks_thread(self) -> bool:
+        """Whether the caller is a future's callback, or a signal handler that has interrupted an operation."""
+        return threading.current_thread() is self.thread or bool(self._running._is_owned())
 
-    def _run_next(self) -> None:
-        operation, work = self._queue[0]
+    def _progress(self, work: Work) -> None:
+        """A caller that the group's thread cannot serve must itself run what it may wait for."""
+        while (self._blocks_thread() or not self.job) and not work.is_completed() and self._run_next():
+            pass
+
+    def _run_next(self) -> bool:
+        """Returns whether there was a collective to run."""
         with self._running:
+            if not self._queue:
+                return False
+            operation, work = self._queue[0]
             error = self._attempt(operation)
-        self._queue.popleft()
+            self._queue.popleft()
         work.finish(error)
+        return True
+
+    def _run_queue(self) -> None:
+        while self._queue:
+            self._run_next()
 
     def _serve(self) -> None:
-        while True:
-            with self._changed:
-                self._changed.wait_for(lambda: self._queue or self._closed)
-            if not self._queue:
-                break
-            self._run_next()
+        while self._wakeups.get():
+            self._run_queue()
+        self._run_queue()
 
     def _release_messages(self, count: int) -> None:
         """Tests up to count requests, in rotation, and drops those that are complete."""
@@ -123,7 +143,7 @@ class Communicator:
             raise ValueError(f"a tag must be from 0 to 2**32 - 1, not {tag}")
         self._check_open()
         work = MessageWork(check_dense(tensor), receives, self.timeout, self.abort, self._pending_messages)
-        with self._changed:
+        with self._lock:
             self._check_open()
             self._release_messages(2)
             self.call(lib.weft_job_irecv if receives else lib.weft_job_isend, rank, tag, pointer(work.memory),
@@ -132,12 +152,17 @@ class Communicator:
         return work
 
     def abort(self) -> None:
-        with self._changed:
+        with self._lock:
             if self.job and self in _communicators:
                 lib.weft_job_abort(self.job)
 
     def _is_busy(self) -> bool:
-        return self in _communicators and (bool(self._queue) or self._running.locked())
+        if self not in _communicators:
+            return False
+        if self._queue or not self._running.acquire(blocking=False):
+            return True
+        self._running.release()
+        return False
 
     def abort_if_rank_failed(self) -> None:
         """The other ranks may never join a pending collective, because they wait for this one."""
@@ -159,16 +184,19 @@ class Communicator:
         """Waits for the queued collectives and until sent data has arrived, but not for other ranks to close."""
         if self not in _communicators:
             return
-        with self._changed:
+        with self._lock:
             self._closed = True
-            self._changed.notify()
-        if self.thread:
+            self._wakeups.put(False)
+        if blocks_thread := self._blocks_thread():
+            self._run_queue()
+        elif self.thread:
             self.thread.join()
-        with self._running, self._changed:
+        with self._running, self._lock:
             job, self.job = self.job, None
         if job:
             self._close_job()
             self._release_messages(len(self._messages))
+        if not blocks_thread:  # otherwise the exit handler joins the thread
             _communicators.discard(self)
 
     def shutdown(self) -> None:

@@ -69,22 +69,27 @@ class CollectiveWork(Work):
     def __init__(self, outputs: list[Tensor], progress: Callable[[Work], None]) -> None:
         super().__init__(outputs)
         self._progress = progress
-        self._done, self._future = threading.Event(), torch.futures.Future()
+        self._is_done, self._future = False, torch.futures.Future()
+        # Not an Event: a signal handler could interrupt its wait method, which would block its set method.
+        self._unfinished = threading.Lock()
+        self._unfinished.acquire()
 
     def finish(self, error: Exception | None) -> None:
-        self._error = error
-        self._done.set()
+        self._error, self._is_done = error, True
+        self._unfinished.release()
         if error:
             self._future.set_exception(error)
         else:
             self._future.set_result(self._outputs)
 
     def is_completed(self) -> bool:
-        return self._done.is_set()
+        return self._is_done
 
     def wait(self, timeout: timedelta | None = None) -> bool:
         self._progress(self)
-        if not self._done.wait(timeout.total_seconds() if timeout else None):
+        if not self._is_done and self._unfinished.acquire(timeout=max(timeout.total_seconds(), 0) if timeout else -1):
+            self._unfinished.release()
+        if not self._is_done:
             raise backend_error("timed out waiting for a collective")
         return self._outcome()
 
