@@ -680,6 +680,29 @@ def destroy_in_callback():
     assert tensor == 2
 
 
+def interrupted_collectives():
+    """The ranks stay in step when a signal handler raises."""
+    tensors = [torch.ones(1), torch.full((1,), 10.0)]
+    for kind, call in ((KeyboardInterrupt, lambda: dist.all_reduce_coalesced(tensors)),
+                       (TimeoutError, lambda: dist.all_reduce(tensors[0]))):
+        with raises(kind, "a signal"):
+            interrupt(call, mock.Mock(side_effect=kind("a signal")))
+        dist.all_reduce(last := torch.full((1,), 100.0))
+        assert last == 200
+    assert tensors == [4, 20]
+
+
+def interrupted_receive():
+    """The next wait reports what the interrupted one could not."""
+    group = dist.new_group()
+    work = None if rank else dist.irecv(values(1), 1, group)
+    with raises(KeyboardInterrupt, "a signal"):
+        interrupt(group.abort if rank else work.wait, mock.Mock(side_effect=KeyboardInterrupt("a signal")))
+    if rank == 0:
+        with raises(dist.DistBackendError, "rank 1 on "):
+            work.wait()
+
+
 dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:

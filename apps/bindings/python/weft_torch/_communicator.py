@@ -4,6 +4,7 @@
 A signal handler may use or destroy the group while its thread is inside a method here, though never inside a C call.
 So the locks are reentrant, and the group's thread needs none but `_running`.
 """
+import contextlib
 import logging
 import os
 import sys
@@ -39,11 +40,13 @@ class Communicator:
         self.timeout = timeout
         self._applied_timeout: timedelta | None = None
         self._closed = False
-        self._queue: deque[tuple[Operation, CollectiveWork]] = deque()  # the first one is running
+        self._has_called = False  # whether the current blocking collective has reached the C library
+        self._queue: deque[tuple[Operation, CollectiveWork]] = deque()
         self._messages: deque[weakref.ref[MessageWork]] = deque()  # in the order in which to test them
         self._lock = threading.RLock()  # guards the three above, and the end of self.job
         self._pending_messages: set[MessageWork] = set()
         self._running: Any = threading.RLock()  # held during an operation; the type stubs lack _is_owned
+        self._dequeued = 0  # how many collectives from the queue are running; a signal handler may start a second
         self._wakeups: SimpleQueue[bool] = SimpleQueue()  # False ends the thread
         self.thread: threading.Thread | None = None  # started by the first asynchronous collective
         self._bootstrap = bootstrap_frame()
@@ -59,10 +62,12 @@ class Communicator:
         if self._closed or self not in _communicators:
             raise backend_error("the process group has been destroyed, or belongs to the parent process")
 
-    def call(self, function: Any, *arguments: Any) -> None:
+    def call(self, function: Any, *arguments: Any, is_collective: bool = True) -> None:
         if not self.job:
             self._check_open()
+        self._has_called |= is_collective
         if function(self.job, *arguments) < 0:
+            self._has_called = False
             raise backend_error()
 
     def apply_timeout(self, timeout: timedelta) -> None:
@@ -72,35 +77,43 @@ class Communicator:
             lib.weft_job_set_timeout(self.job, timeout_ns)
         self._applied_timeout = timeout
 
-    def _attempt(self, operation: Operation) -> Exception | None:
+    def _attempt(self, operation: Operation, is_single_call: bool = False) -> Exception | None:
+        self._has_called = False
         try:
             if self._applied_timeout is not self.timeout:
                 self.apply_timeout(self.timeout)
             operation()
             return None
         except Exception as error:
-            if self.job:
+            # After the only call, as when a signal handler raises, this rank is still in step with the others.
+            if self.job and not (is_single_call and self._has_called):
                 lib.weft_job_abort(self.job)  # or the other ranks would match this collective with our next one
             return error
 
-    def submit(self, operation: Operation, outputs: list[Tensor], opts: Any) -> Work:
-        """Runs collectives in order. A blocking one runs on the caller's thread, unless others are queued."""
+    def submit(self, operation: Operation, outputs: list[Tensor], opts: Any, is_single_call: bool = True) -> Work:
+        """Runs collectives in order. A blocking one runs on the caller's thread, unless others are queued.
+
+        One that makes several C calls always runs on the group's thread, where no signal handler can come between them.
+        """
         self._check_open()
-        if not self._queue and not getattr(opts, "asyncOp", True):
+        if is_single_call and not self._queue and not self._dequeued and not getattr(opts, "asyncOp", True):
             with self._running:
                 self._check_open()
-                if error := self._attempt(operation):
+                if error := self._attempt(operation, is_single_call):
                     raise error
             return FinishedWork(outputs)
         work = CollectiveWork(outputs, self._progress)
         with self._lock:
             self._check_open()
             if not self.thread:
-                (thread := threading.Thread(target=self._serve, name="weft-collectives", daemon=True)).start()
-                self.thread = thread
+                with contextlib.suppress(RuntimeError):  # Python 3.12 starts no thread in an exit handler
+                    (thread := threading.Thread(target=self._serve, name="weft-collectives", daemon=True)).start()
+                    self.thread = thread
             self._queue.append((operation, work))
             self._wakeups.put(True)
         self._progress(work)
+        if not is_single_call and not getattr(opts, "asyncOp", True):
+            work.wait()
         return work
 
     def _blocks_thread(self) -> bool:
@@ -109,17 +122,25 @@ class Communicator:
 
     def _progress(self, work: Work) -> None:
         """A caller that the group's thread cannot serve must itself run what it may wait for."""
-        while (self._blocks_thread() or not self.job) and not work.is_completed() and self._run_next():
-            pass
+        if self._blocks_thread() or not self.thread or not self.job:
+            while not work.is_completed() and self._run_next():
+                pass
 
     def _run_next(self) -> bool:
         """Returns whether there was a collective to run."""
         with self._running:
             if not self._queue:
                 return False
-            operation, work = self._queue[0]
-            error = self._attempt(operation)
-            self._queue.popleft()
+            self._dequeued += 1
+            operation, work = self._queue.popleft()
+            try:
+                error = self._attempt(operation)
+            except BaseException:  # a second signal, while a handler runs the queue
+                self.abort()
+                work.finish(backend_error("a signal handler has interrupted the collective"))
+                raise
+            finally:
+                self._dequeued -= 1
         work.finish(error)
         return True
 
@@ -147,7 +168,7 @@ class Communicator:
             self._check_open()
             self._release_messages(2)
             self.call(lib.weft_job_irecv if receives else lib.weft_job_isend, rank, tag, pointer(work.memory),
-                      work.memory.nbytes, work.request)
+                      work.memory.nbytes, work.request, is_collective=False)
             self._messages.append(weakref.ref(work))
         return work
 

@@ -66,7 +66,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
         def run() -> None:
             for run_one in operations:
                 run_one()
-        return self._submit(run, outputs, opts)
+        return self._submit(run, outputs, opts, is_single_call=False)
 
     # ---- reductions ----
 
@@ -102,7 +102,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
     @operation("all_reduce")
     def allreduce(self, tensors: Tensors, opts: Any = None) -> Work:
         tensor = single(tensors)
-        return self._submit(self._allreduce(tensor, opts), [tensor], opts)
+        return self._submit(self._allreduce(tensor, opts), [tensor], opts, is_single_call=not tensor.is_sparse)
 
     @operation("all_reduce")
     def allreduce_coalesced(self, tensors: Tensors, opts: Any = None) -> Work:

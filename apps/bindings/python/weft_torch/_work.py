@@ -10,6 +10,7 @@ from weft._base import NEVER, deadline, decode, ffi, lib
 from ._hooks import uncompiled, uncompiled_methods
 from ._tensors import Tensor, dist, packed, torch, unpack
 
+_NO_RANK = 2**32 - 1
 _TERMS = {"weft_job_open": "init_process_group or new_group", "weft_job_close": "destroy_process_group",
           "WEFT_JOB_TIMEOUT": "the group's timeout"}
 
@@ -106,17 +107,20 @@ class MessageWork(Work):
                  pending: set["MessageWork"]) -> None:
         super().__init__([tensor] if receives else [])
         self.memory, self.request = packed(tensor).detach(), ffi.new("struct weft_job_request **")
-        self._status, self._lock = ffi.new("struct weft_job_status *"), threading.Lock()
+        self._status, self._lock = ffi.new("struct weft_job_status *"), threading.RLock()
+        self._status.rank = _NO_RANK  # only success changes it
         self._timeout, self._abort, self._pending = timeout, abort, pending
         pending.add(self)
 
     def _poll(self, deadline_ns: int) -> bool:
-        if not self.request[0]:
+        """A signal handler may raise right after the C call, so the next poll must be able to do the rest."""
+        if self not in self._pending:
             return True
-        status = lib.weft_job_wait(self.request, deadline_ns, self._status)
+        if self.request[0]:
+            lib.weft_job_wait(self.request, deadline_ns, self._status)
         if self.request[0]:
             return False
-        if status < 0:
+        if self._status.rank == _NO_RANK:
             self._error = backend_error()
         elif self._outputs and self._outputs[0].data_ptr() != self.memory.data_ptr():
             unpack(self.memory, self._outputs[0])
