@@ -163,6 +163,21 @@ def test_a_scenario_passes_on_two_hosts(hosts, env, scenario):
     assert passed(ranks) == [(0, 1)] * 2, [rank.stderr for rank in ranks]
 
 
+EARLY_EXIT_HANDLER = """
+import atexit, torch, torch.distributed as dist
+@atexit.register
+def finish():
+    dist.all_reduce_coalesced([tensor := torch.ones(1)])
+    print(tensor.item())
+dist.init_process_group("weft", store=dist.HashStore(), world_size=1, rank=0)
+"""
+
+
+def test_an_exit_handler_that_is_older_than_the_group_can_use_it(host, env):
+    done = host.run("python", "-c", EARLY_EXIT_HANDLER, env=env)
+    assert done.stdout == "1.0\n", done.stderr
+
+
 EXIT_STATUS = """
 import atexit, sys, types
 sys.modules["weft_torch"] = package = types.ModuleType("weft_torch")

@@ -3,6 +3,7 @@
 
 Every `import torch` runs this through an entry point, so weft's libraries are loaded only for a process group.
 """
+import atexit
 import importlib
 import sys
 import warnings
@@ -26,6 +27,13 @@ def _create_group(store: object, rank: int, size: int, timeout: timedelta) -> ob
     if (group := caller.get("pg")) and group.name() == "undefined":  # PyTorch sets a default only with NCCL
         group._set_default_backend(group.BackendType.CUSTOM)
     return extension.wrap(ProcessGroupWeft(store, rank, size, timeout), rank, size)
+
+
+@atexit.register
+def _close_groups() -> None:
+    """Registered on import, so that it runs after the program's exit handlers, which may still use the groups."""
+    if module := sys.modules.get(f"{__name__}._communicator"):
+        module.close_all()
 
 
 def register() -> None:

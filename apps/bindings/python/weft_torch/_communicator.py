@@ -55,8 +55,8 @@ class Communicator:
             vars(handled).setdefault("_weft_handled_at", self._opened_at)
         watch_exit_status()
         _communicators.add(self)
-        if _close_all not in at_exit:
-            close_at_exit(_close_all, _close_all)
+        if _close_early not in at_exit:
+            close_at_exit(_close_early, _close_early)
 
     def _check_open(self) -> None:
         if self._closed or self not in _communicators:
@@ -239,7 +239,13 @@ class Communicator:
                 raise backend_error("pending collectives were aborted during an exception: their outputs are undefined")
 
 
-def _close_all() -> None:
+def _close_early() -> None:
+    """A failing rank must not wait for the others in its exit handlers, and a child of multiprocessing may run none."""
+    if has_uncaught_exception() or failing_exit() or any(each._bootstrap for each in list(_communicators)):
+        close_all()
+
+
+def close_all() -> None:
     for communicator in list(_communicators):
         communicator.abort_if_rank_failed()
     for communicator in list(_communicators):
