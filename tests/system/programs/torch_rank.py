@@ -703,6 +703,12 @@ def interrupted_receive():
             work.wait()
 
 
+def unmatched_collectives_at_exit():
+    """Each rank leaves collectives pending in groups in which the other has none."""
+    for group in [dist.new_group() for _ in range(16)][rank::2]:
+        dist.barrier(group, async_op=True)
+
+
 dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:

@@ -248,5 +248,6 @@ def _close_early() -> None:
 def close_all() -> None:
     for communicator in list(_communicators):
         communicator.abort_if_rank_failed()
-    for communicator in list(_communicators):
+    # Idle groups go first, because another rank may wait in one of them while this rank waits in a busy one.
+    for communicator in sorted(_communicators, key=Communicator._is_busy):
         communicator.close()
