@@ -15,6 +15,9 @@ target_link_libraries(pairs-driver PRIVATE weft::job)
 add_executable(lock-driver control/lock_driver.c)
 target_link_libraries(lock-driver PRIVATE weft::coordination)
 
+add_library(slow-clock MODULE offline/slow_clock.c)
+set_target_properties(slow-clock PROPERTIES C_VISIBILITY_PRESET default LIBRARY_OUTPUT_DIRECTORY "${CMAKE_CURRENT_BINARY_DIR}")
+
 add_executable(round-trips offline/round_trips.c offline/stepped_clock.c)
 target_link_libraries(round-trips PRIVATE weft::weft)
 if(TARGET weft_dpdk AND BUILD_TESTING)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Counts the instructions of the data paths with callgrind. A count that exceeds its reference misses its target.
 
-Counts don't depend on the machine's load, but they do depend on the compiler: the references are those of the
+Counts hardly depend on the machine's load, but they do depend on the compiler: the references are those of the
 release preset with Debian 12's gcc on x86-64.
 """
 import json
@@ -9,6 +9,7 @@ import os
 import re
 import subprocess
 import tempfile
+import time
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -39,6 +40,7 @@ PARTS = *REFERENCES, "dpdk/bulk", "python", "put"
 WITHOUT_MODEL = "--toggle-collect=nic_receive", "--toggle-collect=nic_transmit", "--compress-strings=no"
 TIMEOUTS = {"WEFT_PEER_TIMEOUT": "1m", "WEFT_CONNECT_TIMEOUT": "1m"}
 PUTS = 10000
+SETTLE_SECONDS = 5  # 250 ms on the slowed clock, in which timers run the work that the puts have deferred
 
 
 def cheapest_batch(program: Path, arguments: list[str], options: Sequence[str]) -> tuple[int, str, int]:
@@ -113,17 +115,27 @@ def count_python(build: Path) -> int:
 
 def count_put(build: Path, overlay: str) -> int:
     """Instructions of all of weftd's threads for one put, in a cluster of one member without a disk."""
+    slow_clock = build / "perf/libslow-clock.so"
+    if not slow_clock.exists():  # the loader would only warn
+        raise RuntimeError(f"{slow_clock} is missing: build the target slow-clock")
+    env = {"LD_PRELOAD": str(slow_clock)}
     with Group(build) as group:
         counts = group.directory / "counts"
-        member = group.start("valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no",
+        member = group.start("valgrind", "--quiet", "--tool=callgrind", "--instr-atstart=no", "--compress-strings=no",
                              f"--callgrind-out-file={counts}", "weftd", "--name", "m0", "--founders", 1,
-                             "--overlay", overlay, "--control-idle", "block", "--worker-idle", "block", host=0)
+                             "--overlay", overlay, "--control-idle", "block", "--worker-idle", "block", host=0, env=env)
         expect([member], "weftd is ready" if overlay == "on" else "weftd is serving")
         group.run("callgrind_control", "--instr=on", member.popen.pid)
-        group.run(build / "perf/control/control-bench", "put", "--block", "--window", 64, "--count", PUTS, host=0)
+        group.run(build / "perf/control/control-bench", "put", "--block", "--window", 64, "--count", PUTS,
+                  host=0, env=env)
+        time.sleep(SETTLE_SECONDS)
         member.popen.terminate()
         member.wait()
-        return sum(int(total) for total in re.findall(r"^totals: (\d+)", counts.read_text(), re.MULTILINE)) // PUTS
+        profile = counts.read_text()
+    events = sum(map(int, re.findall(r"^cfn=weft_event_service_emit\ncalls=(\d+)", profile, re.MULTILINE)))
+    if overlay == "on" and events < PUTS:
+        raise RuntimeError(f"the count includes only {events} events for {PUTS} puts")
+    return sum(int(total) for total in re.findall(r"^totals: (\d+)", profile, re.MULTILINE)) // PUTS
 
 
 def measure_part(run: Run, part: str) -> None:
