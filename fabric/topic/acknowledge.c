@@ -307,7 +307,8 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	if (!seek && reader->base == UINT64_MAX) /* meant for an earlier reader */
 		return true;
 	weft__topic_trees_note_ack(core, reader, fields.flags, seek);
-	reader->is_offer_due |= seek && reader->base != UINT64_MAX; /* see barrier.h */
+	/* It has assumed a barrier, and needs the version. One that has finished would answer each offer with a seek. */
+	reader->is_offer_due |= seek && reader->base != UINT64_MAX && acked <= seek;
 	if (seek && seek < reader->base) {
 		weft__topic_stream_rewind(stream, seek);
 		reader->base = seek;

@@ -4,7 +4,7 @@
 #include "topic/loss.h"
 
 #define HOPS 3u
-#define EMPTY_VERSION 1u           /* hosts are not sent it */
+#define EMPTY_VERSION 1u           /* has no patterns, so there is nothing to wait for */
 #define UNKNOWN_VERSION UINT64_MAX /* until the next offer */
 
 static void advance(const struct topic_core *core, struct topic_epoch *epoch)
@@ -118,9 +118,10 @@ static bool must_wait(const struct topic_core *core, const struct topic_stream *
 void weft__topic_barrier_poll(struct topic_core *core, struct topic_stream *stream)
 {
 	while (stream->barrier.first.version && !must_wait(core, stream)) {
+		if (stream->barrier.first.version != EMPTY_VERSION)
+			advance(core, &stream->barrier.lifted);
 		stream->barrier.first = stream->barrier.rest;
 		stream->barrier.rest.version = 0;
-		advance(core, &stream->barrier.lifted);
 	}
 	if (!stream->barrier.first.version)
 		return;

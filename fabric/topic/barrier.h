@@ -6,8 +6,8 @@
  *
  * The receiver waits because the publisher may not poll again, and would need a round trip. Trees carry no barriers.
  *
- * The loss of a barrier leaves no gap in the data. So a receiver that may have lost frames assumes one, and its seek is answered
- * by an offer that has the version.
+ * The loss of a barrier leaves no gap in the data. So a receiver that may have lost frames assumes one, until the next offer
+ * gives the version.
  */
 #ifndef WEFT_TOPIC_BARRIER_H
 #define WEFT_TOPIC_BARRIER_H

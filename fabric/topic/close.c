@@ -114,7 +114,7 @@ void weft__topic_close_receive(struct topic_core *core, struct topic_stream *str
 	stream->reoffer_deadline_ns = reoffer_deadline(core, stream);
 }
 
-/* While the upstream is away, its grace time applies instead. */
+/* An upstream that is away cannot offer, so the stream waits for it like one that is not withdrawn. */
 void weft__topic_withdrawn_poll(struct topic_core *core, struct topic_stream *stream)
 {
 	if (!weft_list_empty(&stream->readers) && topic_is_away(stream->upstream))

@@ -129,6 +129,8 @@ static void set_deadline(struct topic_core *core, struct topic_peer *peer, uint6
 
 static void suspend(struct topic_core *core, struct topic_peer *peer, enum topic_contact contact)
 {
+	if (!topic_is_away(peer))
+		peer->liveness.lost_ns = core->now_ns;
 	/* A recovery keeps its deadline, so that a peer that crashes again and again is given up too. */
 	if (!topic_is_recovering(peer) || topic_is_timed_out(peer))
 		set_deadline(core, peer, peer->liveness.grace_ns);
@@ -216,7 +218,8 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 		if (has_restarted && stream->upstream == peer)
 			weft__topic_stream_set_state(core, stream, TOPIC_STREAM_UNCONFIRMED, peer);
 		if (stream->upstream == peer)
-			stream->reoffer_deadline_ns = core->now_ns + TOPIC_REOFFER_NS;
+			stream->reoffer_deadline_ns = topic_max(stream->reoffer_deadline_ns,
+								core->now_ns + TOPIC_REOFFER_NS);
 		is_used |= reader || stream->upstream == peer;
 	}
 	weft__topic_interests_refresh(core, peer);

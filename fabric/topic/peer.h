@@ -32,6 +32,7 @@ struct topic_peer_state {
 /* peer.c */
 struct topic_peer_liveness {
 	uint64_t grace_ns, deadline_ns, heartbeat_ns;
+	uint64_t lost_ns;               /* when it was last connected */
 	uint64_t expired_ns;            /* when a host that is gone left the member table; 0: it has not */
 	unsigned int missed_heartbeats; /* since its last frame */
 	unsigned int resyncs; /* not 0: its link has lost frames, so offers are repeated as they are to hosts */

@@ -6,12 +6,13 @@
 void weft__topic_restart_begin(const struct topic_core *core, struct topic_reader *reader)
 {
 	struct topic_restart *restart = &reader->restart;
-	uint64_t lost_ns = reader->peer->loss.suspended_ns;
+	uint64_t lost_ns = reader->peer->liveness.lost_ns;
 
-	/* The subscriptions from before a restart that has just happened may still have had no offer. */
-	if (!restart->time_ns ||
-	    core->now_ns - restart->time_ns > topic_after(core->now_ns - lost_ns + TOPIC_DETECTION_NS, core->grace_ns))
-		restart->sequence = topic_max(restart->sequence, reader->start);
+	/* A recent earlier restart stands, because its subscriptions may still have had no offer. */
+	if (restart->time_ns && restart->sequence < reader->start &&
+	    lost_ns - restart->time_ns <= topic_after(TOPIC_DETECTION_NS, core->grace_ns))
+		return;
+	restart->sequence = topic_max(restart->sequence, reader->start);
 	restart->time_ns = lost_ns ?: 1;
 }
 

@@ -189,7 +189,7 @@ struct topic_reader_tree {
 	uint64_t resume_bytes; /* if it drops and is outside: what the trees must have carried before it is sent more */
 };
 
-/* restart.c: the subscriptions that were open at time_ns are owed the messages from sequence on. */
+/* restart.h: the subscriptions that were open at time_ns are owed the messages from sequence on. */
 struct topic_restart {
 	uint64_t sequence;
 	uint64_t time_ns; /* may wrap: only ages are compared. 0: there has been no restart */
@@ -276,7 +276,7 @@ struct topic_offer {
 	struct topic_producer producer;
 	uint64_t sent, end, age_ns, block_limit_ns, flush_end, head, generation, barrier_version;
 	uint64_t session;                          /* that it is meant for; 0: any */
-	uint64_t restart_sequence, restart_age_ns; /* see restart.c; the sequence is 0 without a restart */
+	uint64_t restart_sequence, restart_age_ns; /* see restart.h; the sequence is 0 without a restart */
 	uint8_t flags, data_worker;
 	char topic[WEFT_TOPIC_NAME_MAX + 1];
 };

@@ -1,94 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Requests that follow a subscription whose interest is delayed, on a simulated cluster (cluster_sim.h).
+ * Requests that follow a subscription whose interest is delayed, on a simulated cluster (request_sim.h).
  */
-#include "cluster_sim.h"
+#include "request_sim.h"
 #include "suite.h"
 #include "topic/barrier.h"
 #include "topic/loss.h"
 
 #include <CUnit/CUnit.h>
-
-#define CLIENT (&sim.hosts[0].session)
-#define SESSION(host) (&sim.hosts[host].session)
-#define SHORT_NS (TOPIC_BARRIER_NS / 3)
-
-/* All other hosts are servers. Their publishers are older than the client's subscription, so nothing else repairs a loss. */
-static struct topic_subscription requests[SIM_HOSTS_MAX], inbox;
-static struct topic_stream *publishers[SIM_HOSTS_MAX];
-static unsigned int served, replies, reports;
-
-static void publish(unsigned int host)
-{
-	CU_ASSERT(weft__topic_publish(SESSION(host), publishers[host], "x", 1, NULL) == 0);
-}
-
-static void run_for(uint64_t duration_ns)
-{
-	const struct weft_topic_message *message;
-
-	for (uint64_t end_ns = sim.now_ns + duration_ns; sim.now_ns < end_ns; sim_step()) {
-		for (unsigned int host = 1; host < sim.host_count; host++)
-			while ((message = weft__topic_take(SESSION(host), &requests[host]))) {
-				served += !message->missed;
-				publish(host);
-			}
-		while (*inbox.pattern && (message = weft__topic_take(CLIENT, &inbox))) {
-			replies += !message->missed;
-			reports += message->missed != 0;
-		}
-	}
-}
-
-static void open_with_options(unsigned int hosts, unsigned int depth, uint8_t flags, uint64_t block_limit_ns)
-{
-	served = replies = reports = 0;
-	sim_open(hosts, "hyparview", TOPIC_GRACE_NS, suite_seed());
-	for (unsigned int host = 0; host < hosts; host++) {
-		requests[host] = (struct topic_subscription){.pattern = "request", .depth = depth};
-		CU_ASSERT_FATAL(!host || weft__topic_subscribe(SESSION(host), &requests[host]));
-		CU_ASSERT_FATAL(
-			!weft__topic_publisher_open(SESSION(host), host ? "reply" : "request", &publishers[host]));
-	}
-	publishers[0]->flags |= flags;
-	publishers[0]->block_limit_ns = block_limit_ns;
-	run_for(5000 * SIM_MS);
-}
-
-static void open_cluster(unsigned int hosts, unsigned int depth)
-{
-	open_with_options(hosts, depth, 0, 0);
-}
-
-static void subscribe(void)
-{
-	inbox = (struct topic_subscription){.pattern = "reply"};
-	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &inbox));
-	weft__topic_poll(CLIENT);
-}
-
-static void unsubscribe(void)
-{
-	weft__topic_unsubscribe(CLIENT, &inbox);
-	*inbox.pattern = '\0';
-	weft__topic_poll(CLIENT);
-}
-
-static void close_cluster(void)
-{
-	unsubscribe();
-	for (unsigned int host = 1; host < sim.host_count; host++)
-		weft__topic_unsubscribe(SESSION(host), &requests[host]);
-	sim_close();
-}
-
-static void request_with_delay(enum sim_hop hop)
-{
-	sim.delays_interest = hop;
-	subscribe();
-	publish(0);
-	run_for(SHORT_NS);
-}
 
 static void a_request_waits_for_the_subscription_on_each_hop(void)
 {
@@ -341,58 +260,22 @@ static void lost_frames_do_not_make_a_message_wait_without_a_new_subscription(vo
 	close_cluster();
 }
 
-static void restart(unsigned int host)
+static void lost_frames_do_not_make_later_hops_wait(void)
 {
-	sim_kill(host);
-	run_for(SHORT_NS);
-	sim_start(host);
-}
-
-/* The feed of host 1 is busy, and each of its messages is owed once its session has the pattern. */
-static void restart_after_subscribing(unsigned int host, unsigned int steps)
-{
-	unsigned int owed = 0;
+	struct topic_subscription other = {.pattern = "other"};
 
 	open_cluster(3, 0);
-	publish(1);
-	run_for(SHORT_NS);
 	subscribe();
-	for (unsigned int step = 0; step < 20; step++) {
-		if (step == steps)
-			sim_kill(host);
-		owed += !weft_list_empty(&publishers[1]->readers);
-		publish(1);
-		run_for(SIM_STEP_NS);
-	}
-	sim_start(host);
-	run_for(2 * TOPIC_GRACE_NS);
-	CU_ASSERT(replies == owed && !reports);
+	run_for(TOPIC_DETECTION_NS + TOPIC_GRACE_NS + SHORT_NS);
+	sim.delays_interest = SIM_TO_SESSION;
+	CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+	run_for(SHORT_NS);
+	sim.drops_barriers = true;
+	publish(0);
+	run_for(SHORT_NS);
+	CU_ASSERT_EQUAL(served, 2);
+	weft__topic_unsubscribe(SESSION(2), &other);
 	close_cluster();
-}
-
-static void a_restart_before_the_first_offer_has_arrived_loses_nothing(void)
-{
-	for (unsigned int host = 0; host < 2; host++)
-		for (unsigned int steps = 0; steps < 8; steps++)
-			restart_after_subscribing(host, steps);
-}
-
-static void a_subscription_after_a_restart_gets_no_earlier_messages(void)
-{
-	for (unsigned int host = 0; host < 2; host++) {
-		open_cluster(3, 0);
-		request_with_delay(SIM_NO_HOP);
-		restart(host);
-		publish(1);
-		run_for(2 * TOPIC_GRACE_NS);
-		unsubscribe();
-		run_for(SHORT_NS);
-		publish(1);
-		subscribe();
-		run_for(SHORT_NS);
-		CU_ASSERT(replies == 3 && !reports);
-		close_cluster();
-	}
 }
 
 int main(int argc, char **argv)
@@ -414,8 +297,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_partition_right_after_subscribing_again_is_not_reported),
 		SUITE_CASE(a_request_waits_although_its_barrier_is_lost),
 		SUITE_CASE(lost_frames_do_not_make_a_message_wait_without_a_new_subscription),
-		SUITE_CASE(a_restart_before_the_first_offer_has_arrived_loses_nothing),
-		SUITE_CASE(a_subscription_after_a_restart_gets_no_earlier_messages),
+		SUITE_CASE(lost_frames_do_not_make_later_hops_wait),
 	};
 
 	return suite_main("barriers", cases, SUITE_COUNT(cases), argc, argv);

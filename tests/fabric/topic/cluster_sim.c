@@ -282,7 +282,7 @@ static void step_bridge(struct sim_host *host)
 	for (struct sim_event *event; (event = dequeue(&host->events)); free(event))
 		handle(host, event);
 	deliver(&host->to_bridge, core, &host->to_session.peer);
-	if (core->is_incomplete && host->to_session.peer.interest.version) {
+	if (core->is_incomplete && host->to_session.peer.interest.version && !host->stays_incomplete) {
 		core->is_incomplete = false;
 		core->is_interest_due = true;
 	}

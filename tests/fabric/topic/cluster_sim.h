@@ -29,6 +29,7 @@ struct sim_host {
 	struct sim_link to_bridge, to_session;
 	struct weft_list events; /* from the overlay, whose callbacks may only look */
 	uint64_t paused_until_ns;
+	bool stays_incomplete; /* as if another of its sessions were stopped */
 };
 
 enum sim_hop { SIM_NO_HOP, SIM_TO_BRIDGE, SIM_TO_HOST, SIM_TO_SESSION };
