@@ -17,6 +17,8 @@ connect_hosts()
 		reason="the demo uses DPDK only as root"
 	elif ! [ -e "$build/libweft-dpdk.so" ]; then
 		reason="weft was built without libdpdk-dev"
+	elif ! command -v ip >/dev/null; then
+		reason="the demo uses DPDK only if iproute2 is installed"
 	elif ! unshare --net sh -c 'ip link add br0 type bridge && ip link add type veth' 2>/dev/null; then
 		reason="DPDK needs network namespaces and a bridge, which cannot be created here"
 	fi
