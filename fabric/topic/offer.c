@@ -159,7 +159,7 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 		stream->offer.generation = 0;
 	if (!topic_is_fed_by(stream, peer) ||
 	    (stream->offer.generation && offer.generation > stream->offer.generation)) {
-		weft__topic_restart_receive(core, stream, &offer, known);
+		stream->offer.restart = weft__topic_restart_of_offer(core, &offer, known);
 		attach(core, stream, peer, start);
 	} else if (offer.sent == UINT64_MAX || (offer.sent > stream->next && !is_flush && !topic_is_stalled(stream) &&
 						!stream->receive.wanted_bytes)) {

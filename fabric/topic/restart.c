@@ -25,13 +25,13 @@ void weft__topic_restart_encode(const struct topic_core *core, const struct topi
 	weft__encode_uint(out, core->now_ns - reader->restart.time_ns, 8);
 }
 
-void weft__topic_restart_receive(const struct topic_core *core, struct topic_stream *stream,
-				 const struct topic_offer *offer, uint64_t known)
+struct topic_restart weft__topic_restart_of_offer(const struct topic_core *core, const struct topic_offer *offer,
+						  uint64_t known)
 {
-	stream->offer.restart = (struct topic_restart){0};
-	if (offer->restart_sequence)
-		stream->offer.restart = (struct topic_restart){topic_max(offer->restart_sequence, known),
-							       (core->now_ns - offer->restart_age_ns) ?: 1};
+	if (!offer->restart_sequence)
+		return (struct topic_restart){0};
+	return (struct topic_restart){topic_max(offer->restart_sequence, known),
+				      (core->now_ns - offer->restart_age_ns) ?: 1};
 }
 
 uint64_t weft__topic_restart_owed(const struct topic_core *core, const struct topic_stream *stream,

@@ -15,8 +15,8 @@ void weft__topic_restart_begin(const struct topic_core *core, struct topic_reade
 void weft__topic_restart_encode(const struct topic_core *core, const struct topic_reader *reader,
 				struct weft__encoder *out);
 /* For an offer that attaches the stream. The messages below known have been here before. */
-void weft__topic_restart_receive(const struct topic_core *core, struct topic_stream *stream,
-				 const struct topic_offer *offer, uint64_t known);
+struct topic_restart weft__topic_restart_of_offer(const struct topic_core *core, const struct topic_offer *offer,
+						  uint64_t known);
 /* The first message that the subscription is owed, or UINT64_MAX. */
 uint64_t weft__topic_restart_owed(const struct topic_core *core, const struct topic_stream *stream,
 				  const struct topic_subscription *subscription);
