@@ -709,6 +709,29 @@ def unmatched_collectives_at_exit():
         dist.barrier(group, async_op=True)
 
 
+def callback_before_wait():
+    """Rank 0's callback runs on the group's thread, and may wait for its own work. The main thread waits for both."""
+    def average(_):
+        work.wait()
+        dist.barrier(gloo)
+        tensor.div_(size)
+
+    if rank:
+        dist.barrier(gloo)
+    work = dist.all_reduce(tensor := torch.ones(1), async_op=True)
+    if rank:
+        dist.recv(values(1), 0)
+        dist.barrier(gloo)
+        return
+    work.get_future().then(average)
+    dist.barrier(gloo)
+    with raises(dist.DistBackendError, "timed out"):
+        work.wait(timedelta(seconds=1))
+    assert not work.is_completed()
+    dist.send(values(1), 1)
+    assert work.wait() and tensor == 1
+
+
 dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:

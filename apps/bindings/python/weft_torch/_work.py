@@ -74,23 +74,29 @@ class CollectiveWork(Work):
         # Not an Event: a signal handler could interrupt its wait method, which would block its set method.
         self._unfinished = threading.Lock()
         self._unfinished.acquire()
+        self._finishing_thread: int | None = None
 
     def finish(self, error: Exception | None) -> None:
-        self._error, self._is_done = error, True
-        self._unfinished.release()
-        if error:
-            self._future.set_exception(error)
-        else:
-            self._future.set_result(self._outputs)
+        """As on Gloo, other threads see the work complete only after the future's callbacks have run."""
+        self._error, self._finishing_thread = error, threading.get_ident()
+        try:
+            if error:
+                self._future.set_exception(error)
+            else:
+                self._future.set_result(self._outputs)
+        finally:
+            self._is_done = True
+            self._unfinished.release()
 
     def is_completed(self) -> bool:
-        return self._is_done
+        return self._is_done or self._finishing_thread == threading.get_ident()
 
     def wait(self, timeout: timedelta | None = None) -> bool:
         self._progress(self)
-        if not self._is_done and self._unfinished.acquire(timeout=max(timeout.total_seconds(), 0) if timeout else -1):
+        seconds = max(timeout.total_seconds(), 0) if timeout else -1
+        if not self.is_completed() and self._unfinished.acquire(timeout=seconds):
             self._unfinished.release()
-        if not self._is_done:
+        if not self.is_completed():
             raise backend_error("timed out waiting for a collective")
         return self._outcome()
 
