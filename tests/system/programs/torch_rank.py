@@ -600,6 +600,7 @@ def tied_weights():
     def coalesced(group):
         tensor = values(6) + 4
         dist.all_reduce_coalesced([tensor, other := values(2), tensor.detach()], group=group)
+        dist.all_reduce_coalesced([tensor[1:3], tensor, tensor[4:]], group=group)
         return tensor, other
     compare(coalesced)
 

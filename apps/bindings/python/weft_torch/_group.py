@@ -106,15 +106,16 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
 
     @operation("all_reduce")
     def allreduce_coalesced(self, tensors: Tensors, opts: Any = None) -> Work:
-        loads, reductions, stores, addresses = [], [], [], set()
+        loads, reductions, stores, storages = [], [], [], set()
         for tensor in tensors:
             memory = tensor
             if not tensor.is_sparse:
-                if check_dense(tensor).data_ptr() in addresses:  # tied weights must not be reduced twice
+                # Tied weights, and views that overlap, must not be reduced twice.
+                if (storage := check_dense(tensor).untyped_storage().data_ptr()) in storages:
                     memory = tensor.new_empty(tensor.shape)
                     loads.append(partial(unpack, tensor, memory))
                     stores.append(partial(unpack, memory, tensor))
-                addresses.add(tensor.data_ptr())
+                storages.add(storage)
             reductions.append(self._allreduce(memory, opts))
         return self._submit_all([*loads, *reductions, *stores], tensors, opts)
 
