@@ -733,6 +733,22 @@ def callback_before_wait():
     assert work.wait() and tensor == 1
 
 
+def destroy_during_new_group():
+    """Rank 0 gets a signal while it waits for rank 1 to join."""
+    def handler(*_):
+        dist.destroy_process_group()
+        raise KeyboardInterrupt("a signal")
+
+    signal.signal(signal.SIGUSR1, handler)
+    if rank == 0:
+        with mock.patch("time.sleep", lambda _: signal.raise_signal(signal.SIGUSR1)):
+            with raises(KeyboardInterrupt, "a signal"):
+                dist.new_group()
+    else:
+        with raises(dist.DistBackendError, "rank 0 on "):
+            dist.recv(values(1), 0)
+
+
 dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:

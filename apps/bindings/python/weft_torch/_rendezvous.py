@@ -36,13 +36,13 @@ class _Root:
     def __init__(self, job: Any, name: bytes, rank: int) -> None:
         self.job, self.name, self.rank, self.last_id = job, name, rank, 0
         self.settings = _settings()
-        self.lock = threading.Lock()  # held while it is on offer, and while it closes
+        self.lock = threading.RLock()  # held while it is on offer, when a signal handler may still close it
 
     def reserve(self) -> bool:
         """A new group gets a new node if the program has changed weft's variables, or if links may be broken."""
         if not self.lock.acquire(blocking=False):
             return False
-        if self in _roots and self.settings == _settings() and lib.weft_job_failed_rank(self.job) == _NO_RANK:
+        if self.settings == _settings() and self in _roots and lib.weft_job_failed_rank(self.job) == _NO_RANK:
             return True
         self.lock.release()
         return False
@@ -162,8 +162,10 @@ def open_job(store: Any, rank: int, size: int, timeout: timedelta) -> tuple[Any,
             raise exchange.error
         if exchange.group:
             root, root.last_id, ranks = exchange.group
-            status = lib.weft_job_open_group(root.job, root.last_id, ranks, size, deadline(timeout.total_seconds()),
-                                             job)
+            deadline_ns = deadline(timeout.total_seconds())
+            if root not in _roots:
+                raise backend_error("a signal handler has destroyed a process group during new_group")
+            status = lib.weft_job_open_group(root.job, root.last_id, ranks, size, deadline_ns, job)
         check(status)
     finally:
         for root in offered:
