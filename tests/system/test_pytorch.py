@@ -139,6 +139,28 @@ def test_a_rank_that_does_not_fail_waits_for_its_pending_collectives(host, env):
     assert done.stdout == "[0, 0]\n", done.stderr
 
 
+LATE_USE_IN_CHILD = """
+import atexit, multiprocessing, sys, threading, torch, torch.distributed as dist
+def use(name):
+    threading.current_thread() is threading.main_thread() or threading.main_thread().join()
+    dist.barrier()
+    print(name, flush=True)
+def main():
+    atexit.register(use, "exit handler")
+    dist.init_process_group("weft", store=dist.HashStore(), world_size=1, rank=0)
+    threading.Thread(target=use, args=("thread",)).start()
+if __name__ == "__main__":
+    multiprocessing.get_context(sys.argv[1]).Process(target=main).start()
+"""
+
+
+@pytest.mark.parametrize("method, output", [("spawn", "thread\nexit handler\n"), ("fork", "thread\n")])
+def test_a_child_of_multiprocessing_keeps_its_groups_after_its_target_returns(host, env, method, output):
+    (script := host.directory / "late.py").write_text(LATE_USE_IN_CHILD)
+    done = host.run("python", script, method, env=env)
+    assert done.stdout == output, done.stderr
+
+
 def test_destroying_a_group_during_an_exception_logs_it_and_then_waits(hosts, env):
     ranks = start_ranks(hosts, env, "destroy_during_exception")
     assert passed(ranks) == [(0, 1)] * 2 and "KeyError: 'a mistake in the program'" in ranks[1].stderr

@@ -20,7 +20,8 @@ from typing import Any
 
 from weft._base import at_exit, close_at_exit, lib
 
-from ._failure import bootstrap_frame, failing_exit, has_failed, has_uncaught_exception, is_failure, watch_exit_status
+from ._failure import (bootstrap_frame, failing_exit, has_failed, has_uncaught_exception, is_failure, is_spawned,
+                       watch_exit_status)
 from ._rendezvous import nanoseconds, open_job
 from ._tensors import Tensor, check_dense, pointer
 from ._work import CollectiveWork, FinishedWork, MessageWork, Work, backend_error
@@ -241,7 +242,11 @@ class Communicator:
 
 def _close_early() -> None:
     """A failing rank must not wait for the others in its exit handlers, and a child of multiprocessing may run none."""
-    if has_uncaught_exception() or failing_exit() or any(each._bootstrap for each in list(_communicators)):
+    bootstrap = next((each._bootstrap for each in list(_communicators) if each._bootstrap), None)
+    if has_uncaught_exception() or failing_exit() or (bootstrap and has_failed(bootstrap)):
+        close_all()
+    elif bootstrap and not is_spawned(bootstrap):
+        getattr(threading, "_shutdown")()  # joins the program's threads, which multiprocessing may do only after this
         close_all()
 
 

@@ -70,6 +70,12 @@ def bootstrap_frame() -> FrameType | None:
     return frame
 
 
+def is_spawned(bootstrap: FrameType) -> bool:
+    """A spawned child exits as any program does. The other start methods end in os._exit."""
+    caller = bootstrap.f_back and bootstrap.f_back.f_back
+    return caller is not None and caller.f_code.co_name == "spawn_main"
+
+
 def has_failed(bootstrap: FrameType) -> bool:
     """Exit handlers run after that frame has returned, or in older Pythons in its `finally` block."""
     if "exitcode" in bootstrap.f_locals:
