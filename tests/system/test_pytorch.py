@@ -62,7 +62,7 @@ def test_the_compiler_the_profiler_and_subclasses_need_no_cxx_compiler(hosts, en
 def test_a_backend_for_each_device(hosts, env):
     ranks = start_ranks(hosts, {**env, "BACKEND": "cpu:weft,cuda:gloo"}, "dispatched", "collectives", "messages",
                         "callbacks", "compiled", "subclasses", "profiled", "changed_timeout", "training", "subgroups",
-                        "restart_after_exception")
+                        "restart_after_exception", "inflight_collective")
     assert passed(ranks) == [(0, 1)] * 2
 
 
@@ -180,7 +180,7 @@ def test_a_healthy_rank_waits_for_a_late_one_in_a_handler_and_at_sys_exit(hosts,
 @pytest.mark.parametrize("scenario", ["autocast", "tied_weights", "message_memory", "signal_handler",
                                       "frequent_signals", "destroy_in_callback", "interrupted_collectives",
                                       "interrupted_receive", "unmatched_collectives_at_exit", "callback_before_wait",
-                                      "destroy_during_new_group"])
+                                      "destroy_during_new_group", "inflight_collective"])
 def test_a_scenario_passes_on_two_hosts(hosts, env, scenario):
     ranks = start_ranks(hosts, env, scenario)
     assert passed(ranks) == [(0, 1)] * 2, [rank.stderr for rank in ranks]

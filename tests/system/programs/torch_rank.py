@@ -749,6 +749,22 @@ def destroy_during_new_group():
             dist.recv(values(1), 0)
 
 
+def inflight_collective():
+    """wait_tensor waits for an eager collective, as a compiled graph needs. Either kind of wait releases the work."""
+    from torch.distributed import _functional_collectives as functional
+    with functional.allow_inflight_collective_as_graph_input_ctx():
+        if rank:
+            dist.barrier(gloo)
+        dist.all_reduce(tensor := torch.ones(1), async_op=True)
+        count = torch._C._distributed_c10d._get_work_registry_size()
+        if not rank:
+            dist.barrier(gloo)
+        assert count and functional.wait_tensor(tensor) == size
+        dist.all_reduce(tensor, async_op=True).wait()
+        assert functional.all_reduce(tensor, "sum", dist.group.WORLD) == size ** 3
+        assert torch._C._distributed_c10d._get_work_registry_size() == 0
+
+
 dist.init_process_group(BACKEND)
 rank, size, gloo = dist.get_rank(), dist.get_world_size(), dist.new_group(backend="gloo")
 for scenario in sys.argv[1:]:

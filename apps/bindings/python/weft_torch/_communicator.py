@@ -112,6 +112,7 @@ class Communicator:
                     self.thread = thread
             self._queue.append((operation, work))
             self._wakeups.put(True)
+        work.register()
         self._progress(work)
         if not is_single_call and not getattr(opts, "asyncOp", True):
             work.wait()
@@ -171,6 +172,7 @@ class Communicator:
             self.call(lib.weft_job_irecv if receives else lib.weft_job_isend, rank, tag, pointer(work.memory),
                       work.memory.nbytes, work.request, is_collective=False)
             self._messages.append(weakref.ref(work))
+        work.register()
         return work
 
     def abort(self) -> None:

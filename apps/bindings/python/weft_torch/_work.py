@@ -10,6 +10,7 @@ from weft._base import NEVER, deadline, decode, ffi, lib
 from ._hooks import uncompiled, uncompiled_methods
 from ._tensors import Tensor, dist, packed, torch, unpack
 
+_c10d = torch._C._distributed_c10d
 _NO_RANK = 2**32 - 1
 _TERMS = {"weft_job_open": "init_process_group or new_group", "weft_job_close": "destroy_process_group",
           "WEFT_JOB_TIMEOUT": "the group's timeout"}
@@ -35,8 +36,20 @@ class Work(dist.Work):  # type: ignore[misc]
         super().__init__()
         self._outputs = list(outputs)  # the caller may reuse its list
         self._error: Exception | None = None
+        self._registered: list[Tensor] = []
+
+    def register(self) -> None:
+        """Lets wait_tensor find this work where the program asks for that, as PyTorch's own process groups do."""
+        if _c10d._allow_inflight_collective_as_graph_input():
+            for tensor in self._outputs:
+                if not tensor.is_sparse:
+                    _c10d._register_work(tensor, self)
+                    self._registered.append(tensor)
 
     def _outcome(self) -> bool:
+        registered, self._registered = self._registered, []
+        for tensor in registered:  # only wait_tensor makes PyTorch release the work, and with it the tensors
+            torch.ops._c10d_functional.wait_tensor(tensor)
         if self._error:
             raise self._error
         return True
