@@ -180,7 +180,7 @@ def test_a_healthy_rank_waits_for_a_late_one_in_a_handler_and_at_sys_exit(hosts,
 @pytest.mark.parametrize("scenario", ["autocast", "tied_weights", "message_memory", "signal_handler",
                                       "frequent_signals", "destroy_in_callback", "interrupted_collectives",
                                       "interrupted_receive", "unmatched_collectives_at_exit", "callback_before_wait",
-                                      "destroy_during_new_group", "inflight_collective"])
+                                      "destroy_during_new_group", "inflight_collective", "reused_options"])
 def test_a_scenario_passes_on_two_hosts(hosts, env, scenario):
     ranks = start_ranks(hosts, env, scenario)
     assert passed(ranks) == [(0, 1)] * 2, [rank.stderr for rank in ranks]

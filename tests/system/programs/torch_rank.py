@@ -681,6 +681,20 @@ def destroy_in_callback():
     assert tensor == 2
 
 
+def reused_options():
+    """A pending collective keeps the options that it was started with."""
+    options, output = dist.ReduceScatterOptions(), torch.zeros(1)
+    if rank:
+        dist.barrier(gloo)
+    dist.barrier(async_op=True)
+    work = dist.group.WORLD.reduce_scatter([output], [[torch.ones(1)] * size], options)
+    if not rank:
+        options.reduceOp = dist.ReduceOp.AVG
+        dist.barrier(gloo)
+    work.wait()
+    assert output == size
+
+
 def interrupted_collectives():
     """The ranks stay in step when a signal handler raises."""
     tensors = [torch.ones(1), torch.full((1,), 10.0)]

@@ -8,8 +8,8 @@ from weft._base import lib
 
 from ._communicator import Communicator, Operation
 from ._hooks import operation, uncompiled_methods
-from ._tensors import (Tensor, check_blocks, check_dense, concatenated, dist, iovecs, packed, packed_apart, pointer,
-                       reduction_of, single, torch, unpack)
+from ._tensors import (Reduction, Tensor, check_blocks, check_dense, concatenated, dist, iovecs, packed, packed_apart,
+                       pointer, reduction_of, single, torch, unpack)
 from ._work import Work
 
 _ANY_RANK = 2**32 - 1
@@ -135,8 +135,7 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
         tensor = single(tensors)
         return self._submit(self._reduce(tensor, tensor, self._check_rank(opts.rootRank), opts), [tensor], opts)
 
-    def _reduce_scatter(self, output: Tensor, tensor: Tensor, opts: Any) -> Operation:
-        how = reduction_of(check_dense(output), opts)
+    def _reduce_scatter(self, output: Tensor, tensor: Tensor, how: Reduction) -> Operation:
         check_blocks([tensor], 1, output.dtype, output.numel() * self._size)
 
         def run() -> None:
@@ -149,23 +148,24 @@ class ProcessGroupWeft(dist.ProcessGroup):  # type: ignore[misc]
     @operation("reduce_scatter", inputs=1)
     def reduce_scatter(self, outputs: Tensors, inputs: list[Tensors], opts: Any = None) -> Work:
         output, blocks = check_dense(single(outputs)), list(single(inputs))
-        reduction_of(output, opts)
+        how = reduction_of(output, opts)
         check_blocks(blocks, self._size, output.dtype)
         check_blocks([output], 1, output.dtype, blocks[self._rank].numel())
         if all(block.numel() == output.numel() for block in blocks):
-            return self._submit(lambda: self._reduce_scatter(output, concatenated(blocks), opts)(), [output], opts)
+            return self._submit(lambda: self._reduce_scatter(output, concatenated(blocks), how)(), [output], opts)
         result = output.new_empty(output.shape)
         reductions = [self._reduce(result, block, root, opts) for root, block in enumerate(blocks)]
         return self._submit_all([*reductions, lambda: unpack(result, output)], [output], opts)
 
     @operation("reduce_scatter", inputs=1)
     def reduce_scatter_single(self, output: Tensor, tensor: Tensor, opts: Any = None) -> Work:
-        return self._submit(self._reduce_scatter(output, tensor, opts), [output], opts)
+        how = reduction_of(check_dense(output), opts)
+        return self._submit(self._reduce_scatter(output, tensor, how), [output], opts)
 
     @operation("reduce_scatter", inputs=1)
     def reduce_scatter_single_coalesced(self, outputs: Tensors, inputs: Tensors, opts: Any = None) -> Work:
-        return self._submit_all([self._reduce_scatter(*pair, opts) for pair in zip(outputs, inputs, strict=True)],
-                                outputs, opts)
+        return self._submit_all([self._reduce_scatter(output, tensor, reduction_of(check_dense(output), opts))
+                                 for output, tensor in zip(outputs, inputs, strict=True)], outputs, opts)
 
     # ---- the other collectives ----
 
