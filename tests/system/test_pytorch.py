@@ -66,10 +66,13 @@ def test_a_backend_for_each_device(hosts, env):
     assert passed(ranks) == [(0, 1)] * 2
 
 
-def test_a_backend_for_each_device_falls_back_without_a_cxx_compiler(hosts, env, tmp_path):
-    env = {**env, "BACKEND": "cpu:weft,cuda:gloo", "CXX": "no-compiler", "TORCH_EXTENSIONS_DIR": str(tmp_path)}
+@pytest.mark.parametrize("compiler, reason", [("no-compiler", "no-compiler"),
+                                              ("c++ -DPYBIND11_INTERNALS_VERSION=99", "installed pybind11")])
+def test_a_backend_for_each_device_falls_back_without_its_extension(hosts, env, tmp_path, compiler, reason):
+    env = {**env, "BACKEND": "cpu:weft,cuda:gloo", "CXX": compiler, "TORCH_EXTENSIONS_DIR": str(tmp_path)}
     ranks = start_ranks(hosts, env, "messages")
-    assert passed(ranks) == [(0, 1)] * 2 and "takes only CPU tensors" in ranks[0].stderr
+    assert passed(ranks) == [(0, 1)] * 2
+    assert "takes only CPU tensors" in ranks[0].stderr and reason in ranks[0].stderr
 
 
 def test_64_groups_take_no_descriptors_and_little_memory(hosts, env):

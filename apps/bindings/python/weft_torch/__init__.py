@@ -21,8 +21,8 @@ def _create_group(store: object, rank: int, size: int, timeout: timedelta) -> ob
         return ProcessGroupWeft(store, rank, size, timeout)
     from ._extension import load
     if isinstance(extension := load(), Exception):
-        warnings.warn(f'the backend "{name}" acts as "weft", and takes only CPU tensors, because it needs a C++ '
-                      f"compiler and Python's headers: {extension}", stacklevel=2)
+        warnings.warn(f'the backend "{name}" acts as "weft", and takes only CPU tensors, because its extension is '
+                      f"missing. That needs a C++ compiler and Python's headers: {extension}", stacklevel=2)
         return ProcessGroupWeft(store, rank, size, timeout)
     if (group := caller.get("pg")) and group.name() == "undefined":  # PyTorch sets a default only with NCCL
         group._set_default_backend(group.BackendType.CUSTOM)

@@ -74,6 +74,7 @@ def _build(path: Path) -> None:
 def load() -> Any:
     """Returns the module, or the error that says why there is none."""
     key = f"{torch.__version__} {torch.__config__.show().split('CPU capability')[0]} {torch.__file__} {sys.version}"
+    key += "".join(sorted(path.name for path in Path(sys.prefix).glob("conda-meta/pybind11*")))
     cache = os.environ.get("TORCH_EXTENSIONS_DIR") or os.path.expanduser("~/.cache/torch_extensions")
     try:
         digest = hashlib.sha256(key.encode() + _SOURCE.read_bytes()).hexdigest()[:16]

@@ -177,6 +177,9 @@ class BackendWeft : public Backend
 
 PYBIND11_MODULE(weft_torch_backend, module)
 {
+	/* conda may install another pybind11 than PyTorch's, and then the two do not share their types. */
+	if (!py::detail::get_type_info(typeid(Backend)))
+		throw py::import_error("the installed pybind11 is not the version that PyTorch was built with");
 	module.def("wrap", [](py::object group, int rank, int size) -> c10::intrusive_ptr<Backend> {
 		return c10::make_intrusive<BackendWeft>(std::move(group), rank, size);
 	});
