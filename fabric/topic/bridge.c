@@ -45,7 +45,7 @@ static bool takes_broadcast_interest(struct topic_peer *peer)
 	const struct topic_host *host = TOPIC_HOST(peer);
 
 	return weft__router_has_link_state(host->table->endpoint->bridge->mesh->overlay.router, host->id,
-					   host->boot_id);
+					   host->peer.boot_id);
 }
 
 static bool has_streams(struct weft_topic_bridge *bridge)
@@ -118,7 +118,7 @@ static void review(struct weft_timer *timer, void *user)
 	update_markers(bridge);
 	if (has_streams(bridge))
 		weft_timer_set(bridge->endpoint.worker, timer,
-			       weft__period_end_ns(bridge->endpoint.worker, REVIEW_NS, bridge->boot_id));
+			       weft__period_end_ns(bridge->endpoint.worker, REVIEW_NS, bridge->endpoint.core.boot_id));
 }
 
 static void start_reviews(struct weft_work_item *item, unsigned int events)
@@ -260,7 +260,7 @@ int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, s
 	}
 	bridge->mesh = mesh;
 	bridge->own_id = weft_overlay_id(weft_node_name(node));
-	bridge->boot_id = mesh->overlay.context.boot_id;
+	bridge->endpoint.core.boot_id = mesh->overlay.context.boot_id;
 	bridge->uid = geteuid();
 	bridge->endpoint.bridge = bridge;
 	bridge->endpoint.core.on_newer_format = full.on_newer_format;

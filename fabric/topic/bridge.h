@@ -34,7 +34,7 @@ struct topic_host {
 	struct topic_peer peer;
 	struct topic_hosts *table;
 	struct weft_hash_node by_id;
-	uint64_t id, boot_id;
+	uint64_t id;
 	bool is_added;     /* the protocol knows the peer */
 	bool repairs_acks; /* it asks again when a relayed acknowledgement arrives after a direct one */
 	bool is_expired;   /* from the member table; after its grace time it is freed, unless it has subscribers */
@@ -112,7 +112,7 @@ struct topic_markers {
 struct weft_topic_bridge {
 	struct weft_mesh *mesh;
 	struct topic_hosts hosts;
-	uint64_t own_id, boot_id;
+	uint64_t own_id;
 	uint32_t uid;
 	uint64_t first_query_ns;          /* of the catch-up */
 	uint64_t query_all_ns;            /* when it stops relying on its neighbours */

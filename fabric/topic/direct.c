@@ -236,7 +236,7 @@ static int send_frame(const struct topic_route *route, const void *frame, size_t
 	const struct weft_send_opts how = {.size = sizeof how,
 					   .flags = WEFT_MORE,
 					   .has_header = true,
-					   .tag = TOPIC_HOST(route->peer)->table->endpoint->bridge->boot_id,
+					   .tag = TOPIC_HOST(route->peer)->table->endpoint->core.boot_id,
 					   .immediate = TOPIC_FRAME_WORD,
 					   .partition_key = route->lane};
 	struct weft_sender *sender;
@@ -382,7 +382,7 @@ static void on_message(struct weft_rx *rx, void *user)
 		(void)weft_rx_adopt(rx, &loan);
 		weft__topic_receive_block(topic_endpoint_core(&shard->endpoint), &host->peer, rx->tag, rx->immediate,
 					  data, loan);
-	} else if (rx->immediate == TOPIC_FRAME_WORD && rx->tag == host->boot_id) {
+	} else if (rx->immediate == TOPIC_FRAME_WORD && rx->tag == host->peer.boot_id) {
 		host->incarnation = rx->peer_incarnation;
 		weft__topic_bridge_receive(&shard->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
 					   rx->data, rx->len_bytes);

@@ -59,7 +59,7 @@ struct topic_host *weft__topic_host_of(struct topic_hosts *hosts, const struct w
 {
 	struct topic_host *host = weft__topic_host_add(hosts, message->origin);
 
-	if (!host || (topic_host_is_up(host) && host->boot_id == message->origin_boot_id))
+	if (!host || (topic_host_is_up(host) && host->peer.boot_id == message->origin_boot_id))
 		return host;
 	topic_request(&hosts->endpoint->core, &host->peer, TOPIC_DUE_QUERY);
 	return NULL;
@@ -117,7 +117,7 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 		limit_expired(core);
 		return;
 	}
-	if (host->is_added && (!is_live || host->boot_id != member->boot_id)) {
+	if (host->is_added && (!is_live || host->peer.boot_id != member->boot_id)) {
 		hosts->on_down(host);
 		weft__topic_peer_suspend(core, &host->peer);
 	}
@@ -132,10 +132,10 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 	host->peer.location = weft_hash_string(member->zone ?: "") ^ hosts->own_zone;
 	host->repairs_acks = strcmp(WEFT__MEMBER_VERSION(member), WEFT__VERSION_OLD) != 0;
 	if (host->is_added)
-		weft__topic_peer_resume(core, &host->peer, host->boot_id != member->boot_id);
+		weft__topic_peer_resume(core, &host->peer, host->peer.boot_id != member->boot_id);
 	else if (!(host->is_added = weft__topic_peer_add(core, &host->peer)))
 		log_no_memory();
-	host->boot_id = member->boot_id;
+	host->peer.boot_id = member->boot_id;
 }
 
 void weft__topic_hosts_clear(struct topic_hosts *hosts)

@@ -61,7 +61,7 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		reader->peer = peer;
 		reader->generation = weft__topic_next_generation();
 		reader->base = UINT64_MAX;
-		reader->restart = stream->offer.restart;
+		reader->restarts = stream->offer.restarts;
 		reader->heard_ns = core->now_ns;
 		reader->is_offer_due = true;
 		reader->awaited = topic_is_recovering(peer) && !topic_is_timed_out(peer) ? TOPIC_AWAITED_UNKNOWN : 0;

@@ -26,13 +26,15 @@ bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out)
 	out->flush_end = weft__decode_uint(in, 8);
 	out->data_worker = topic_decode_worker(in);
 	out->head = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
-	out->session = weft__decode_uint(in, 8);
+	out->receiver = weft__decode_uint(in, 8);
 	out->producer.id = weft__decode_uint(in, 8);
 	out->producer.offset = weft__decode_uint(in, 8);
 	out->generation = weft__decode_uint(in, 8);
 	out->barrier_version = weft__decode_uint(in, 8);
-	out->restart_sequence = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
-	out->restart_age_ns = topic_min(weft__decode_uint(in, 8), INT64_MAX);
+	for (unsigned int hop = 0; hop < TOPIC_RESTART_HOPS; hop++) {
+		out->restarts[hop].sequence = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
+		out->restarts[hop].age_ns = topic_min(weft__decode_uint(in, 8), INT64_MAX);
+	}
 	return out->producer.offset < TOPIC_SEQUENCE_MAX;
 }
 
@@ -118,6 +120,18 @@ static void set_up(struct topic_core *core, struct topic_stream *stream, uint64_
 	}
 }
 
+/*
+ * A channel outlives the process at its end. The sender is about to close the reader of an earlier session, which would look like a
+ * loss. An offer for an earlier bridge does not report its restart, so new subscriptions would skip messages.
+ */
+static bool is_for_predecessor(const struct topic_core *core, const struct topic_peer *peer,
+			       const struct topic_offer *offer)
+{
+	if (core->is_bridge)
+		return offer->receiver && peer->zone == TOPIC_ZONE_HOSTS && offer->receiver != core->boot_id;
+	return offer->receiver && offer->receiver != core->session_id;
+}
+
 bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t start,
 			       struct weft__decoder *in)
 {
@@ -130,8 +144,7 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	if (!weft__topic_offer_decode(in, &offer) || !start || (offer.end && offer.end < topic_max(start, known)) ||
 	    (stream && stream->zone == TOPIC_ZONE_NONE))
 		return false;
-	/* The channel outlives a session. The sender is about to close the reader of our predecessor, which would look like a loss. */
-	if (offer.session && offer.session != core->session_id && !core->is_bridge)
+	if (is_for_predecessor(core, peer, &offer))
 		return true;
 	if (stream && topic_is_fed_by(stream, peer) && offer.generation && offer.generation < stream->offer.generation)
 		return true;
@@ -159,7 +172,7 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 		stream->offer.generation = 0;
 	if (!topic_is_fed_by(stream, peer) ||
 	    (stream->offer.generation && offer.generation > stream->offer.generation)) {
-		stream->offer.restart = weft__topic_restart_of_offer(core, &offer, known);
+		stream->offer.restarts = weft__topic_restarts_of_offer(core, &offer, known);
 		attach(core, stream, peer, start);
 	} else if (offer.sent == UINT64_MAX || (offer.sent > stream->next && !is_flush && !topic_is_stalled(stream) &&
 						!stream->receive.wanted_bytes)) {

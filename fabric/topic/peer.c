@@ -170,9 +170,9 @@ void weft__topic_peer_heard(struct topic_core *core, struct topic_peer *peer)
 		weft__topic_peer_resume(core, peer, false);
 }
 
-static void restart_reader(const struct topic_core *core, struct topic_reader *reader)
+static void restart_reader(struct topic_reader *reader)
 {
-	weft__topic_restart_begin(core, reader);
+	weft__topic_restart_begin(reader);
 	/* A bridge acknowledges 0 while one of its blocking readers has not answered, and so is not counted. */
 	if (!reader->awaited)
 		reader->awaited = reader->acked && reader->subscribers ? reader->subscribers : TOPIC_AWAITED_UNKNOWN;
@@ -209,7 +209,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 		struct topic_reader *reader = weft__topic_reader_find(stream, peer);
 
 		if (reader && has_restarted)
-			restart_reader(core, reader);
+			restart_reader(reader);
 		/* What the reader lacks may have been dropped here, so its seek must go upstream. */
 		if (reader && (was_timed_out || reader->has_primary))
 			reader->base = UINT64_MAX;

@@ -132,10 +132,10 @@ struct topic_peer_barrier {
 struct topic_peer {
 	const struct topic_transport *transport;
 	enum topic_zone zone;
-	const char *member; /* the name of another host; NULL for a session */
-	uint64_t id;        /* of a host */
-	uint64_t location;  /* of a host: a hash of its member's zone, or 0 if that is ours */
-	uint32_t uid, pid;  /* of a session */
+	const char *member;   /* the name of another host; NULL for a session */
+	uint64_t id, boot_id; /* of a host */
+	uint64_t location;    /* of a host: a hash of its member's zone, or 0 if that is ours */
+	uint32_t uid, pid;    /* of a session */
 	/* Read by weft__topic_peer_add: the users that a session meets, 4 bytes each. None: unknown */
 	struct weft__decoder allowed_uids;
 	/* A bridge is the local weftd, whose end does not end the subscribers behind it. */

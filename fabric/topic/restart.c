@@ -1,45 +1,52 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/restart.h"
 
-#include "topic/loss.h"
-
-void weft__topic_restart_begin(const struct topic_core *core, struct topic_reader *reader)
+void weft__topic_restart_begin(struct topic_reader *reader)
 {
-	struct topic_restart *restart = &reader->restart;
-	uint64_t lost_ns = reader->peer->liveness.lost_ns;
+	bool is_host = reader->peer->zone == TOPIC_ZONE_HOSTS;
+	struct topic_restart *restart =
+		&reader->restarts.of[is_host ? TOPIC_SUBSCRIBER_BRIDGE : TOPIC_PUBLISHER_BRIDGE];
 
-	/* A recent earlier restart stands, because its subscriptions may still have had no offer. */
-	if (restart->time_ns && restart->sequence < reader->start &&
-	    lost_ns - restart->time_ns <= topic_after(TOPIC_DETECTION_NS, core->grace_ns))
-		return;
 	restart->sequence = topic_max(restart->sequence, reader->start);
-	restart->time_ns = lost_ns ?: 1;
+	restart->time_ns = reader->peer->liveness.lost_ns ?: 1;
 }
 
 void weft__topic_restart_encode(const struct topic_core *core, const struct topic_reader *reader,
 				struct weft__encoder *out)
 {
-	if (!reader->restart.time_ns)
-		return;
-	weft__encode_uint(out, reader->restart.sequence, 8);
-	weft__encode_uint(out, core->now_ns - reader->restart.time_ns, 8);
+	const struct topic_restart *restarts = reader->restarts.of;
+	unsigned int count = TOPIC_RESTART_HOPS;
+
+	while (count && !restarts[count - 1].time_ns)
+		count--;
+	for (const struct topic_restart *restart = restarts; restart < restarts + count; restart++) {
+		weft__encode_uint(out, restart->time_ns ? restart->sequence : 0, 8);
+		weft__encode_uint(out, restart->time_ns ? core->now_ns - restart->time_ns : 0, 8);
+	}
 }
 
-struct topic_restart weft__topic_restart_of_offer(const struct topic_core *core, const struct topic_offer *offer,
-						  uint64_t known)
+struct topic_restarts weft__topic_restarts_of_offer(const struct topic_core *core, const struct topic_offer *offer,
+						    uint64_t known)
 {
-	if (!offer->restart_sequence)
-		return (struct topic_restart){0};
-	return (struct topic_restart){topic_max(offer->restart_sequence, known),
-				      (core->now_ns - offer->restart_age_ns) ?: 1};
+	struct topic_restarts restarts = {0};
+
+	for (unsigned int hop = 0; hop < TOPIC_RESTART_HOPS; hop++)
+		if (offer->restarts[hop].sequence)
+			restarts.of[hop] = (struct topic_restart){topic_max(offer->restarts[hop].sequence, known),
+								  (core->now_ns - offer->restarts[hop].age_ns) ?: 1};
+	return restarts;
 }
 
 uint64_t weft__topic_restart_owed(const struct topic_core *core, const struct topic_stream *stream,
 				  const struct topic_subscription *subscription)
 {
-	const struct topic_restart *restart = &stream->offer.restart;
+	uint64_t owed = UINT64_MAX;
 
-	return restart->time_ns && core->now_ns - subscription->opened_ns >= core->now_ns - restart->time_ns
-		       ? restart->sequence
-		       : UINT64_MAX;
+	for (unsigned int hop = 0; hop < TOPIC_RESTART_HOPS; hop++) {
+		const struct topic_restart *restart = &stream->offer.restarts.of[hop];
+
+		if (restart->time_ns && core->now_ns - subscription->opened_ns >= core->now_ns - restart->time_ns)
+			owed = topic_min(owed, restart->sequence);
+	}
+	return owed;
 }

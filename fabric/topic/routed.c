@@ -23,13 +23,13 @@ static struct topic_host *host_of(const struct topic_task *task)
 {
 	struct topic_host *host = weft__topic_host_find(&task->shard->bridge->hosts, task->peer.id);
 
-	return topic_host_is_up(host) && host->boot_id == task->value ? host : NULL;
+	return topic_host_is_up(host) && host->peer.boot_id == task->value ? host : NULL;
 }
 
 /* The links of a host that has just joined may take seconds to become known, and a publisher does not wait that long. */
 static bool has_path(const struct weft_topic_bridge *bridge, const struct topic_host *host)
 {
-	return weft__router_has_link_state(bridge->mesh->overlay.router, host->id, host->boot_id);
+	return weft__router_has_link_state(bridge->mesh->overlay.router, host->id, host->peer.boot_id);
 }
 
 /* After any other error than a full router, a heartbeat finds that the frame is missing. */
@@ -188,7 +188,7 @@ static int post_to_host(const struct topic_route *route, bool is_relayed, const 
 	const struct topic_task task = {.shard = TOPIC_SHARD(host->table->endpoint),
 					.run = on_sent,
 					.peer = {host->id, true},
-					.value = host->boot_id,
+					.value = host->peer.boot_id,
 					.has_priority = route->has_priority,
 					.is_relayed = is_relayed};
 

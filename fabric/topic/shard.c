@@ -251,6 +251,7 @@ static int start(void *argument)
 	endpoint->prepare = catch_up;
 	endpoint->core.is_bridge = true;
 	endpoint->core.data_worker = (uint8_t)(index + 1);
+	endpoint->core.boot_id = bridge->endpoint.core.boot_id;
 	endpoint->core.grace_ns = bridge->endpoint.core.grace_ns;
 	endpoint->core.limits.streams = TOPIC_BRIDGE_STREAMS_MAX;
 	endpoint->core.limits.heap_bytes /= bridge->shard_count;

@@ -63,7 +63,7 @@ struct topic_stream_offer {
 	uint64_t head;                /* after the newest message that the upstream knew */
 	uint64_t generation;          /* of the upstream's reader; 0: unknown */
 	struct topic_position lagged; /* where it stood when an offer last showed the sender ahead */
-	struct topic_restart restart;
+	struct topic_restarts restarts;
 	/* Subscriptions that were open at resume_ns have had the stream before, and continue at resume_at; 0: none has. */
 	uint64_t resume_at, resume_ns;
 	enum { TOPIC_RESUME_EXACT, TOPIC_RESUME_IN_DOUBT } resumption; /* see tombstone.c */

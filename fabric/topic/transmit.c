@@ -259,7 +259,7 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	if (!reader->peer->member && !topic_is_bridge(reader->peer))
 		weft__encode_uint(&out, reader->peer->status.digest, 8);
 	else if (stream->producer.id || reader->generation)
-		weft__encode_uint(&out, 0, 8);
+		weft__encode_uint(&out, reader->peer->boot_id, 8);
 	if (stream->producer.id || reader->generation) {
 		weft__encode_uint(&out, stream->producer.id, 8);
 		weft__encode_uint(&out, stream->producer.offset, 8);

@@ -195,6 +195,13 @@ struct topic_restart {
 	uint64_t time_ns; /* may wrap: only ages are compared. 0: there has been no restart */
 };
 
+enum topic_restart_hop { TOPIC_PUBLISHER_BRIDGE, TOPIC_SUBSCRIBER_BRIDGE, TOPIC_RESTART_HOPS };
+
+/* The latest restart of each bridge on a stream's route. */
+struct topic_restarts {
+	struct topic_restart of[TOPIC_RESTART_HOPS];
+};
+
 struct topic_reader {
 	struct weft_list link;
 	struct topic_stream *stream;
@@ -248,7 +255,7 @@ struct topic_reader {
 	uint64_t owed_end;               /* the head when it began to block again; 0: it has not */
 	uint64_t owed_downstream;        /* the peer's weft__topic_stream_owed */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
-	struct topic_restart restart;
+	struct topic_restarts restarts;
 	struct topic_reader_tree tree;
 };
 
@@ -275,8 +282,10 @@ struct topic_producer {
 struct topic_offer {
 	struct topic_producer producer;
 	uint64_t sent, end, age_ns, block_limit_ns, flush_end, head, generation, barrier_version;
-	uint64_t session;                          /* that it is meant for; 0: any */
-	uint64_t restart_sequence, restart_age_ns; /* see restart.h; the sequence is 0 without a restart */
+	uint64_t receiver; /* the session's id or the host's boot id that it is meant for; 0: any */
+	struct {
+		uint64_t sequence, age_ns; /* see restart.h; the sequence is 0 without a restart */
+	} restarts[TOPIC_RESTART_HOPS];
 	uint8_t flags, data_worker;
 	char topic[WEFT_TOPIC_NAME_MAX + 1];
 };
@@ -453,6 +462,7 @@ struct topic_core {
 	struct topic_linger linger;
 	struct topic_barriers barriers;
 	uint64_t session_id; /* tells this session from an earlier one on its node */
+	uint64_t boot_id;    /* of a bridge's member */
 	struct weft_random random;
 	/* While is_discovering: whether one of the unknown peers may want the stream. */
 	bool (*is_awaited)(const struct topic_core *core, const struct topic_stream *stream);

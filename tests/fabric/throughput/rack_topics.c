@@ -88,7 +88,6 @@ static void open_shard(unsigned int index)
 	host->published.from = index;
 	host->bridge.endpoint.node = endpoint->node = rack.nodes[index];
 	host->bridge.endpoint.worker = endpoint->worker = rack_attach(index, "data0");
-	host->bridge.boot_id = BOOT_ID;
 	host->bridge.shards = &host->shard;
 	host->bridge.shard_count = 1;
 	host->bridge.review_item.run = skip_review;
@@ -104,6 +103,7 @@ static void open_shard(unsigned int index)
 	endpoint->prepare = run_tasks;
 	endpoint->deliver = run_application;
 	endpoint->core.is_bridge = true;
+	endpoint->core.boot_id = BOOT_ID;
 	endpoint->core.data_worker = 1;
 }
 

@@ -1,4 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+#include "overlay/simulator/simulator.h" /* first, because its parameters would shadow sim */
+
 #include "cluster_sim.h"
 
 #include <stdio.h>
@@ -245,6 +247,7 @@ void sim_start(unsigned int index)
 	else
 		WEFT_ASSERT(weft__topic_peer_add(&host->session, &host->to_bridge.peer));
 	WEFT_ASSERT(weft_overlay_sim_start(sim.overlay, index, 1) == 0);
+	host->bridge->core.boot_id = sim.overlay->hosts[index].overlay.context.boot_id;
 	for (unsigned int seed = 0; seed < 3; seed++)
 		WEFT_ASSERT(seed == index || weft_overlay_sim_join(sim.overlay, index, seed) == 0);
 }
@@ -279,7 +282,7 @@ static void step_bridge(struct sim_host *host)
 {
 	struct topic_core *core = topic_endpoint_core(host->bridge);
 
-	for (struct sim_event *event; (event = dequeue(&host->events)); free(event))
+	for (struct sim_event *event; !host->delays_events && (event = dequeue(&host->events)); free(event))
 		handle(host, event);
 	deliver(&host->to_bridge, core, &host->to_session.peer);
 	if (core->is_incomplete && host->to_session.peer.interest.version && !host->stays_incomplete) {

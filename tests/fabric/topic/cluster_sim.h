@@ -30,6 +30,7 @@ struct sim_host {
 	struct weft_list events; /* from the overlay, whose callbacks may only look */
 	uint64_t paused_until_ns;
 	bool stays_incomplete; /* as if another of its sessions were stopped */
+	bool delays_events;    /* like a data worker that the overlay's thread has not told yet */
 };
 
 enum sim_hop { SIM_NO_HOP, SIM_TO_BRIDGE, SIM_TO_HOST, SIM_TO_SESSION };

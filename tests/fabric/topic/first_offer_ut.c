@@ -18,13 +18,10 @@ static void restart(unsigned int host)
 }
 
 /* The feed of host 1 is busy, and each of its messages is owed once its session has the pattern. */
-static void restart_after_subscribing(unsigned int host, unsigned int steps)
+static unsigned int kill_after_subscribing(unsigned int host, unsigned int steps)
 {
 	unsigned int owed = 0;
 
-	open_cluster(3, 0);
-	publish(1);
-	run_for(SHORT_NS);
 	subscribe();
 	for (unsigned int step = 0; step < 20; step++) {
 		if (step == steps)
@@ -33,17 +30,49 @@ static void restart_after_subscribing(unsigned int host, unsigned int steps)
 		publish(1);
 		run_for(SIM_STEP_NS);
 	}
-	sim_start(host);
-	run_for(2 * TOPIC_GRACE_NS);
-	CU_ASSERT(replies == owed && !reports);
-	close_cluster();
+	return owed;
+}
+
+static void open_with_feed(void)
+{
+	open_cluster(3, 0);
+	publish(1);
+	run_for(SHORT_NS);
 }
 
 static void a_restart_before_the_first_offer_has_arrived_loses_nothing(void)
 {
 	for (unsigned int host = 0; host < 2; host++)
-		for (unsigned int steps = 0; steps < 8; steps++)
-			restart_after_subscribing(host, steps);
+		for (unsigned int steps = 0; steps < 8; steps++) {
+			unsigned int owed;
+
+			open_with_feed();
+			owed = kill_after_subscribing(host, steps);
+			sim_start(host);
+			run_for(2 * TOPIC_GRACE_NS);
+			CU_ASSERT(replies == owed && !reports);
+			close_cluster();
+		}
+}
+
+/* The new weftd of host 0 finds its session only after host 1 has repeated the offer for its predecessor. */
+static void an_offer_from_a_host_that_is_unaware_of_the_restart_loses_nothing(void)
+{
+	for (unsigned int steps = 0; steps < 8; steps++) {
+		unsigned int owed;
+
+		open_with_feed();
+		owed = kill_after_subscribing(0, steps);
+		sim.hosts[1].delays_events = true;
+		sim.delays_interest = SIM_TO_BRIDGE;
+		sim_start(0);
+		run_for(1000 * SIM_MS);
+		sim.hosts[1].delays_events = false;
+		sim.delays_interest = SIM_NO_HOP;
+		run_for(2 * TOPIC_GRACE_NS);
+		CU_ASSERT(replies == owed && !reports);
+		close_cluster();
+	}
 }
 
 static void a_subscription_after_a_restart_gets_no_earlier_messages(void)
@@ -132,6 +161,39 @@ static void a_second_restart_revives_no_messages_from_before_a_subscription(void
 		}
 }
 
+/* Host 1 has a reader for host 0 if that weftd is killed late enough, and owes it the messages from its start. */
+static void a_second_restart_before_the_first_offer_has_arrived_loses_nothing(void)
+{
+	for (unsigned int steps = 0; steps < 8; steps++) {
+		unsigned int owed = 0;
+
+		open_with_bystander(0, 0);
+		restart(1);
+		run_for(2000 * SIM_MS);
+		publish_for_bystander(10);
+		run_for(2000 * SIM_MS);
+		subscribe();
+		for (unsigned int step = 0; step < 20; step++) {
+			struct topic_core *core = &sim.hosts[1].bridge->core;
+			const struct topic_host *host = weft__topic_host_find(&sim.hosts[1].hosts,
+									      weft_overlay_sim_id(sim.overlay, 0));
+
+			if (step == steps)
+				sim_kill(0);
+			owed += weft__topic_reader_find(weft__topic_stream_find(core, publishers[1]->id),
+							&host->peer) != NULL;
+			publish_for_bystander(1);
+		}
+		sim.delays_interest = SIM_TO_BRIDGE;
+		sim_start(0);
+		run_for(1000 * SIM_MS);
+		sim.delays_interest = SIM_NO_HOP;
+		run_for(2 * TOPIC_GRACE_NS);
+		CU_ASSERT(replies >= owed && replies <= 20 && !reports);
+		close_with_bystander();
+	}
+}
+
 /* The session has finished the stream, and its new weftd is not told the end while it recovers. */
 static void offers_and_seeks_do_not_answer_each_other_endlessly(void)
 {
@@ -166,9 +228,11 @@ int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_restart_before_the_first_offer_has_arrived_loses_nothing),
+		SUITE_CASE(an_offer_from_a_host_that_is_unaware_of_the_restart_loses_nothing),
 		SUITE_CASE(a_subscription_after_a_restart_gets_no_earlier_messages),
 		SUITE_CASE(killing_a_hung_weftd_revives_no_messages_from_before_a_subscription),
 		SUITE_CASE(a_second_restart_revives_no_messages_from_before_a_subscription),
+		SUITE_CASE(a_second_restart_before_the_first_offer_has_arrived_loses_nothing),
 		SUITE_CASE(offers_and_seeks_do_not_answer_each_other_endlessly),
 	};
 

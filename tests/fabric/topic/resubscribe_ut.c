@@ -46,6 +46,7 @@ static struct {
 	bool has_reply_publishers;
 	enum outage outage; /* the latest */
 	uint64_t repair_ns, next_outage_ns;
+	uint64_t found_ns, informed_ns; /* until when a restart delays the sessions' interest, and a host's events */
 	uint64_t answered;
 	const char *violation;
 } run;
@@ -188,15 +189,31 @@ static void act(unsigned int index)
 		subscribe(index);
 }
 
+/* A new weftd may find its session late, and the other hosts may hear of it late. */
+static void restart(void)
+{
+	sim_start(run.victim);
+	if (below(2))
+		return;
+	sim.delays_interest = SIM_TO_BRIDGE;
+	run.found_ns = sim.now_ns + below(SECOND / 4);
+	sim.hosts[(run.victim + 1) % 3].delays_events = true;
+	run.informed_ns = sim.now_ns + below(SECOND / 4);
+}
+
 /* Each outage ends within the grace time. */
 static void disturb(enum outage outage)
 {
 	if (run.repair_ns && sim.now_ns >= run.repair_ns) {
 		run.repair_ns = 0;
 		if (run.outage == RESTART)
-			sim_start(run.victim);
+			restart();
 		weft_overlay_sim_partition(sim.overlay, run.victim, 0);
 	}
+	if (sim.now_ns >= run.found_ns)
+		sim.delays_interest = SIM_NO_HOP;
+	for (unsigned int host = 0; host < 3; host++)
+		sim.hosts[host].delays_events &= sim.now_ns < run.informed_ns;
 	if (outage == NO_OUTAGE || sim.now_ns < run.next_outage_ns)
 		return;
 	run.outage = outage == ANY_OUTAGE ? (enum outage)(STALL + below(3)) : outage;
