@@ -172,6 +172,14 @@ struct topic_stream_barrier {
 	struct weft_list link;
 };
 
+/* tree/leaves.c: whether making a slow member a leaf has slowed the stream down. */
+struct topic_leaf_trial {
+	enum { TOPIC_NO_TRIAL, TOPIC_TRIAL_RUNNING, TOPIC_TRIAL_FAILED } state;
+	uint32_t rate;     /* bytes per millisecond: before a running trial, or during a failed one */
+	uint64_t peer_id;  /* of that member */
+	uint64_t retry_ns; /* until then, a failed trial rules out others unless the stream is below its rate */
+};
+
 /* The files in tree/ */
 struct topic_stream_fan_out {
 	struct topic_trees *trees;                                        /* at the origin; or NULL */
@@ -181,6 +189,7 @@ struct topic_stream_fan_out {
 	uint64_t heavy_ns_per_byte;     /* the rate at which it became heavy */
 	uint64_t jitter_ns;             /* the longest recent delay of an edge */
 	uint64_t problem_ns;            /* when a slow member may be reported again */
+	struct topic_leaf_trial leaf_trial;
 };
 
 struct topic_stream {

@@ -7,9 +7,8 @@
  */
 #include "topic/tree/tree.h"
 
-#include <weft/problem.h>
-
 #define INTERVAL_NS UINT64_C(5000000)
+#define PAUSE_NS (2 * INTERVAL_NS) /* between two rounds, from which the publisher has paused */
 #define TIMEOUT_MIN_NS UINT64_C(20000000)
 #define HANDSHAKE_NS UINT64_C(100000000)   /* added while the links may be new */
 #define SILENCE_NS UINT64_C(1000000000)    /* the timeout while too few have replied to compare */
@@ -17,8 +16,6 @@
 #define SLOW_MIN_NS UINT64_C(250000)
 #define SLOW_ROUNDS 3u
 #define EXCLUSION_NS UINT64_C(2000000000)
-#define LEAF_NS UINT64_C(60000000000)
-#define PROBLEM_NS UINT64_C(1000000000)
 /* A host with a bad link is on two bad edges, and its neighbours are on one. If there is only one, the child is at fault. */
 #define CHILD_BLAME 3u
 #define PARENT_BLAME 2u
@@ -38,6 +35,8 @@ void weft__topic_round_start(struct topic_core *core, struct topic_trees *trees)
 
 	if (trees->state != TOPIC_TREES_JOINING)
 		weft__topic_source_probe(core, trees);
+	if (core->now_ns > trees->round.heard_ns + PAUSE_NS)
+		weft__topic_leaves_restart_samples(core, trees);
 	trees->round = (struct topic_round){.start_ns = core->now_ns,
 					    .awaited = TOPIC_TREES * trees->count,
 					    .count = trees->round.count,
@@ -90,28 +89,18 @@ static void exclude_culprits(struct topic_core *core, struct topic_trees *trees)
 			weft__topic_member_exclude(core, trees->members[i].reader, EXCLUSION_NS);
 }
 
-/* A blocking host limits the stream wherever it is, but as a leaf it has less to do. Any other must not limit it. */
-static void demote(struct topic_core *core, struct topic_trees *trees, unsigned int index)
+/* A host that does not block must not limit the stream. */
+static void demote(struct topic_core *core, struct topic_trees *trees, const struct topic_member *member)
 {
-	struct topic_reader *reader = trees->members[index].reader;
-	struct topic_stream *stream = reader->stream;
+	struct topic_reader *reader = member->reader;
 
-	if (!reader->is_blocking) {
-		weft__topic_member_exclude(core, reader, EXCLUSION_NS);
-		if (trees->members[index].has_backlog) /* it is throttled for as long as it is excluded */
-			reader->tree.leaf_until_ns = reader->tree.excluded_until_ns;
+	if (reader->is_blocking) {
+		weft__topic_leaves_add(core, trees, member);
 		return;
 	}
-	if (core->now_ns >= reader->tree.leaf_until_ns) {
-		stream->fan_out.problem_ns = core->now_ns + PROBLEM_NS;
-		if (trees->state == TOPIC_TREES_RUNNING)
-			trees->state = TOPIC_TREES_DRAINING;
-	} else if (core->now_ns >= stream->fan_out.problem_ns) {
-		stream->fan_out.problem_ns = core->now_ns + PROBLEM_NS;
-		weft_problem_raise(WEFT_PROBLEM_WARNING, "topic", stream->topic, 2 * PROBLEM_NS,
-				   "is limited by the link or weftd of %s", reader->peer->member);
-	}
-	reader->tree.leaf_until_ns = core->now_ns + LEAF_NS;
+	weft__topic_member_exclude(core, reader, EXCLUSION_NS);
+	if (member->has_backlog) /* it is throttled for as long as it is excluded */
+		reader->tree.leaf_until_ns = reader->tree.excluded_until_ns;
 }
 
 /*
@@ -149,10 +138,12 @@ static void judge_delays(struct topic_core *core, struct topic_trees *trees)
 	for (unsigned int i = 0; i < trees->count; i++) {
 		struct topic_member *member = &trees->members[i];
 
+		if (!member->slow_rounds)
+			member->slow_since = topic_trees_sample(core, trees);
 		if (member->blame <= CHILD_BLAME) /* one slow edge says nothing about a host's link */
 			member->slow_rounds = 0;
 		else if (member->blame == highest && ++member->slow_rounds >= SLOW_ROUNDS)
-			demote(core, trees, i);
+			demote(core, trees, member);
 	}
 }
 
@@ -160,9 +151,11 @@ static void end_round(struct topic_core *core, struct topic_trees *trees)
 {
 	if (trees->state == TOPIC_TREES_JOINING) {
 		trees->state = TOPIC_TREES_RUNNING;
+		weft__topic_leaves_restart_samples(core, trees);
 		exclude_culprits(core, trees);
 	} else {
 		weft__topic_source_arrived(core, trees, trees->round.packets);
+		weft__topic_leaves_review(core, trees);
 		judge_delays(core, trees);
 	}
 	trees->round.count++;

@@ -10,6 +10,7 @@
 #define SHORT_SLICE_BYTES (64u << 10) /* short enough to need no grant */
 #define FAST_BYTES_PER_MS 3000000u
 #define POOR_SAMPLES 3u
+#define TRIALS_MAX 2u /* without waiting for RETRY_NS, since one lucky sample of long packets can end the first */
 #define RETRY_NS UINT64_C(10000000000)
 #define WINDOW_BYTES (TOPIC_QUEUE_LARGE_BYTES + WHOLE_MAX_BYTES)
 #define WINDOW_MIN_PACKETS 8u      /* however many blocks other streams have lent */
@@ -162,25 +163,32 @@ void weft__topic_source_probe(struct topic_core *core, struct topic_trees *trees
 static void choose_packet_size(const struct topic_core *core, struct topic_trees *trees)
 {
 	struct topic_packet_sizing *sizing = &trees->sizing;
-	uint64_t bytes = topic_trees_sent_bytes(trees) - topic_trees_in_flight_bytes(trees), rate;
+	struct topic_sample now = topic_trees_sample(core, trees), start = sizing->start;
+	bool is_short = sizing->state == TOPIC_PACKETS_SHORT, prefers_short;
+	uint64_t rate;
 
-	if (sizing->start_bytes && bytes - sizing->start_bytes < TOPIC_QUEUE_LARGE_BYTES)
+	if (start.bytes && now.bytes - start.bytes < TOPIC_QUEUE_LARGE_BYTES)
 		return;
-	rate = sizing->start_bytes ? (bytes - sizing->start_bytes) * 1000000 / (core->now_ns - sizing->start_ns + 1)
-				   : 0;
-	sizing->start_bytes = bytes;
-	sizing->start_ns = core->now_ns;
-	if (sizing->state == TOPIC_PACKETS_LONG) {
-		sizing->long_rate = rate;
-		if (rate >= FAST_BYTES_PER_MS && core->now_ns >= sizing->retry_ns)
-			sizing->state = TOPIC_PACKETS_SHORT;
-	} else if (rate > sizing->long_rate + sizing->long_rate / 32) {
+	rate = start.bytes ? (now.bytes - start.bytes) * 1000000 / (now.ns - start.ns + 1) : 0;
+	sizing->start = now;
+	*(is_short ? &sizing->short_rate : &sizing->long_rate) = rate;
+	prefers_short = sizing->short_rate > sizing->long_rate + sizing->long_rate / 32;
+	if (is_short ? prefers_short : rate < FAST_BYTES_PER_MS) {
 		sizing->poor_samples = 0;
-	} else if (++sizing->poor_samples == POOR_SAMPLES) {
-		sizing->state = TOPIC_PACKETS_LONG;
-		sizing->poor_samples = 0;
-		sizing->retry_ns = core->now_ns + RETRY_NS;
+		return;
 	}
+	if (!is_short && now.ns >= sizing->retry_ns) {
+		sizing->trials = 0;
+	} else if (!is_short && (!prefers_short || sizing->trials == TRIALS_MAX)) {
+		sizing->poor_samples = 0;
+		return;
+	} else if (++sizing->poor_samples < POOR_SAMPLES) {
+		return;
+	}
+	sizing->state = is_short ? TOPIC_PACKETS_LONG : TOPIC_PACKETS_SHORT;
+	sizing->trials += !is_short;
+	sizing->poor_samples = 0;
+	sizing->retry_ns = now.ns + RETRY_NS;
 }
 
 /* What a forwarder still has cannot have arrived, whatever the members say. */

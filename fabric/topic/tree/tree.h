@@ -71,6 +71,11 @@ struct topic_place {
 	uint16_t parents[TOPIC_TREES]; /* indexes, or TOPIC_TREE_ORIGIN */
 };
 
+/* What all members had received at some time. */
+struct topic_sample {
+	uint64_t ns, bytes;
+};
+
 struct topic_member {
 	struct topic_reader *reader;
 	enum { TOPIC_JOIN_DUE, TOPIC_JOIN_SENT, TOPIC_JOINED } state;
@@ -79,6 +84,7 @@ struct topic_member {
 	unsigned int blame;               /* for the edges that have failed in this round */
 	bool has_backlog;                 /* in this round, its distance does not explain the delay of an edge to it */
 	unsigned int slow_rounds;         /* in a row */
+	struct topic_sample slow_since;   /* the first of those */
 };
 
 /* The origin asks all members, by a join or by a probe down each tree, and waits for their replies. */
@@ -104,9 +110,10 @@ enum topic_trees_state {
 /* source.c: the trial of short packets. */
 struct topic_packet_sizing {
 	enum { TOPIC_PACKETS_LONG, TOPIC_PACKETS_SHORT } state;
-	unsigned int poor_samples;      /* in a row, with short packets */
-	uint64_t start_ns, start_bytes; /* of the current sample */
-	uint64_t long_rate;             /* the last with long packets, in bytes per millisecond */
+	unsigned int poor_samples;      /* in a row, that were slower than the other size */
+	unsigned int trials;            /* since the last wait for retry_ns */
+	struct topic_sample start;      /* of the current sample */
+	uint64_t long_rate, short_rate; /* the last with each size, in bytes per millisecond */
 	uint64_t retry_ns;
 };
 
@@ -124,6 +131,7 @@ struct topic_trees {
 	uint32_t lent_blocks;                       /* its share of the core's */
 	unsigned int throttled_hosts;
 	struct topic_packet_sizing sizing;
+	struct topic_sample loaded_since;
 	struct topic_round round;
 	unsigned int count;
 	struct topic_place *places;
@@ -189,6 +197,15 @@ void weft__topic_source_arrived(struct topic_core *core, struct topic_trees *tre
 bool weft__topic_source_progress(struct topic_core *core, struct topic_trees *trees, const struct topic_peer *peer,
 				 struct weft__decoder *in);
 
+/* ---- leaves.c ---- */
+
+/* In each round that finds a blocking member slow. */
+void weft__topic_leaves_add(struct topic_core *core, struct topic_trees *trees, const struct topic_member *member);
+/* At the end of each round of probes. */
+void weft__topic_leaves_review(struct topic_core *core, struct topic_trees *trees);
+/* After a time without data, which must not count in a rate. */
+void weft__topic_leaves_restart_samples(const struct topic_core *core, struct topic_trees *trees);
+
 /* ---- rounds.c ---- */
 
 void weft__topic_round_start(struct topic_core *core, struct topic_trees *trees);
@@ -212,6 +229,11 @@ static inline uint64_t topic_trees_in_flight_bytes(const struct topic_trees *tre
 	return trees->arrived == trees->sent
 		       ? 0
 		       : topic_trees_sent_bytes(trees) - trees->bytes_before[trees->arrived % TOPIC_TREE_PACKETS];
+}
+
+static inline struct topic_sample topic_trees_sample(const struct topic_core *core, const struct topic_trees *trees)
+{
+	return (struct topic_sample){core->now_ns, topic_trees_sent_bytes(trees) - topic_trees_in_flight_bytes(trees)};
 }
 
 /* The first message that some member may lack. */

@@ -16,8 +16,8 @@ def full(*values):
     return pytest.param(*values, marks=pytest.mark.full)
 
 
-def probe(fault, hosts, size, warm_up_us, span_us, mtu=9000):
-    command = BUILD / "tests/fabric/throughput/fan_out_probe", fault, hosts, size, mtu, warm_up_us, span_us, SEED
+def probe(fault, hosts, size, warm_up_us, span_us, mtu=9000, seed=SEED):
+    command = BUILD / "tests/fabric/throughput/fan_out_probe", fault, hosts, size, mtu, warm_up_us, span_us, seed
     result = json.loads(subprocess.run(list(map(str, command)), check=True, stdout=subprocess.PIPE).stdout)
     print(*command[1:], result)
     assert result["wrong"] == 0
@@ -33,11 +33,18 @@ def test_the_slowest_host_gets_most_of_its_link(hosts, size, mtu, warm_up_us, sp
     assert probe("none", hosts, size, warm_up_us, span_us, mtu)["gbits"] >= 75
 
 
-@pytest.mark.parametrize("fault, size, warm_up_us", [full("idle", 16 * KIB, 2000), ("slow", 4 * KIB, 75000),
-                                                     full("slow", 16 * KIB, 75000), full("slow", MIB, 150000)])
-def test_a_slow_host_that_does_not_block_slows_nobody(fault, size, warm_up_us):
+@pytest.mark.full
+def test_a_full_link_does_not_make_a_healthy_relay_a_leaf():
+    """With this seed, the queue stays at one relay for three rounds. A leaf would cost a third of the rate."""
+    assert probe("none", 4, MIB, 36000, 24000, 1500, seed=116001)["gbits"] >= 75
+
+
+@pytest.mark.parametrize("fault, size, warm_up_us, span_us", [
+    full("idle", 16 * KIB, 2000, 4000), ("slow", 4 * KIB, 75000, 4000), full("slow", 16 * KIB, 75000, 4000),
+    full("slow", MIB, 150000, 24000)])
+def test_a_slow_host_that_does_not_block_slows_nobody(fault, size, warm_up_us, span_us):
     """The warm-up covers the three probes that find the slow host. Their time depends on its place in the trees."""
-    assert probe(fault, 4, size, warm_up_us, 4000)["gbits"] >= 80
+    assert probe(fault, 4, size, warm_up_us, span_us)["gbits"] >= 80
 
 
 @pytest.mark.full

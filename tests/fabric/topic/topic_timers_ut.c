@@ -77,7 +77,8 @@ static bool is_leaf_after(unsigned int host, unsigned int steps)
 	return trees()->places[reader_of(host)->tree.index].is_leaf;
 }
 
-static void a_slow_blocking_host_is_a_leaf_for_a_minute(void)
+/* Opens a world in which one host has just become a leaf, and returns that host. */
+static unsigned int begin_with_leaf(void)
 {
 	unsigned int slow;
 
@@ -90,9 +91,44 @@ static void a_slow_blocking_host_is_a_leaf_for_a_minute(void)
 		set_distance(slow, i / 50); /* a sudden delay would exclude the host instead */
 		publish_steadily(2, 1);
 	}
+	return slow;
+}
+
+static void a_slow_blocking_host_is_a_leaf_for_a_minute(void)
+{
+	unsigned int slow = begin_with_leaf();
+
 	set_distance(slow, 0);
 	CU_ASSERT(is_leaf_after(slow, 55000));
 	CU_ASSERT(!is_leaf_after(slow, 10000));
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
+static void a_leaf_stays_if_the_stream_is_no_slower(void)
+{
+	unsigned int slow = begin_with_leaf();
+
+	publish_steadily(2, 80);
+	step(500); /* a pause is no loss of speed */
+	CU_ASSERT_EQUAL(stream_at(0)->fan_out.leaf_trial.state, TOPIC_TRIAL_RUNNING);
+	publish_steadily(2, 1000);
+	CU_ASSERT_EQUAL(stream_at(0)->fan_out.leaf_trial.state, TOPIC_NO_TRIAL);
+	CU_ASSERT(is_leaf_after(slow, 0));
+	close_world();
+	CU_ASSERT(all_got_everything());
+}
+
+static void a_leaf_relays_again_if_the_stream_is_slower(void)
+{
+	unsigned int slow = begin_with_leaf();
+
+	for (unsigned int i = 0; reader_of(slow)->tree.leaf_until_ns; i++) {
+		CU_ASSERT_FATAL(i < 1000);
+		publish_steadily(1, 1);
+	}
+	publish_steadily(2, 1000);
+	CU_ASSERT(!is_leaf_after(slow, 0));
 	close_world();
 	CU_ASSERT(all_got_everything());
 }
@@ -103,6 +139,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(the_history_repairs_a_slow_restart_for_a_minute),
 		SUITE_CASE(an_exclusion_from_trees_stops_doubling_at_64_seconds_and_is_then_forgotten),
 		SUITE_CASE(a_slow_blocking_host_is_a_leaf_for_a_minute),
+		SUITE_CASE(a_leaf_stays_if_the_stream_is_no_slower),
+		SUITE_CASE(a_leaf_relays_again_if_the_stream_is_slower),
 	};
 
 	seed = suite_seed();
