@@ -27,10 +27,13 @@ def instances(host):
 
 
 def running(host, count, condition=lambda rows: True):
+    rows = {}
+
     def check():
-        rows = instances(host)
+        rows.clear()
+        rows.update(instances(host))
         return [row["state"] for row in rows.values()] == ["running"] * count and condition(rows) and rows
-    return eventually(check, f"{count} instances run")
+    return eventually(check, (f"{count} instances run", rows))
 
 
 def supervise(host, grace="60s", prefix=(), **settings):

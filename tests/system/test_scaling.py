@@ -51,7 +51,10 @@ def test_a_process_follows_its_load_and_the_site_hears_of_hosts(host):
                stdout=subprocess.DEVNULL)
     running(host, 4)
     (host.directory / "idle").touch()
-    running(host, 1)
+    try:
+        running(host, 1)
+    finally:  # the policy waits silently while its sample is incomplete
+        print(host.run("weft", "stats", "metered_lines_total", check=False))
 
     def hook_was_run():
         events = host.run("weft", "events", "query", "weft.adaptive.scale", "--json").stdout
