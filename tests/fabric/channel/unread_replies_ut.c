@@ -44,10 +44,15 @@ static struct weft_loan *server_loan(size_t len_bytes)
 	return loan;
 }
 
-/* On a busy machine, the time in which the requester may release its replies can pass before the check. */
+/* On a busy machine, the time in which the requester may release its replies can pass before a check. It then gets them all. */
+static bool has_wait_ended(uint64_t began_ns)
+{
+	return weft_clock_now(weft_clock_real()) - began_ns >= WEFT__RELEASE_WAIT_NS;
+}
+
 static void check_that_replies_wait(uint64_t began_ns)
 {
-	CU_ASSERT(kept_count <= 5 || weft_clock_now(weft_clock_real()) - began_ns >= WEFT__RELEASE_WAIT_NS);
+	CU_ASSERT(kept_count <= 5 || has_wait_ended(began_ns));
 }
 
 static void replies_wait_for_the_last_quarter_of_the_pool(void)
@@ -64,11 +69,12 @@ static void replies_wait_for_the_last_quarter_of_the_pool(void)
 		CU_ASSERT_TRUE_FATAL(
 			PAIR_UNTIL(&pair, weft_request(pair.sender, "?", 1, WEFT_NEVER, keep, NULL, NULL) == 0));
 	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count >= 3));
-	bystander = server_loan(12 * MIB);
+	bystander = has_wait_ended(began_ns) ? NULL : server_loan(12 * MIB);
 	for (unsigned int i = 0; i < 2000; i++)
 		pair_turn(&pair);
 	check_that_replies_wait(began_ns);
-	weft_loan_release(bystander);
+	if (bystander)
+		weft_loan_release(bystander);
 	weft_loan_release(others);
 	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, kept_count == REPLIES));
 	CU_ASSERT_EQUAL(handled, REPLIES);
@@ -159,7 +165,8 @@ static void a_reply_counts_with_its_whole_buffer(void)
 	for (unsigned int i = 0; i < 2000; i++)
 		pair_turn(&pair);
 	check_that_replies_wait(began_ns);
-	weft_loan_release(server_loan(12 * MIB)); /* a bystander's */
+	if (!has_wait_ended(began_ns))
+		weft_loan_release(server_loan(12 * MIB)); /* a bystander's */
 	check_replies_and_close(len_bytes);
 }
 
