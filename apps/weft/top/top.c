@@ -48,7 +48,7 @@ static uint64_t now_ns(void)
 
 static void wait_until(const struct top *top, uint64_t deadline_ns)
 {
-	uint64_t left_ns = deadline_ns - MIN(deadline_ns, now_ns());
+	uint64_t start_ns = now_ns(), left_ns = deadline_ns - MIN(deadline_ns, start_ns);
 
 	if (top->cluster.control)
 		overlay_pause(&top->cluster, left_ns);

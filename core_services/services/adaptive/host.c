@@ -176,7 +176,8 @@ static uint64_t step_policy(struct adaptive *host, size_t index, const struct ad
 
 static void sleep_until(struct adaptive *host, uint64_t deadline_ns)
 {
-	uint64_t left_ns = MIN(deadline_ns - MIN(deadline_ns, now_ns()), INTERVAL_MAX_MS * MS_NS);
+	uint64_t start_ns = now_ns();
+	uint64_t left_ns = MIN(deadline_ns - MIN(deadline_ns, start_ns), INTERVAL_MAX_MS * MS_NS);
 	struct timespec until;
 
 	clock_gettime(CLOCK_MONOTONIC, &until);

@@ -292,7 +292,8 @@ int weft_lock_check(struct weft_lock *lock)
 static void step_held(struct weft_lock *lock)
 {
 	int rc = weft_lock_check(lock);
-	uint64_t doubt_ns = lock->opts.doubt_ns, left_ns = doubt_ns - MIN(doubt_ns, now_ns() - lock->confirmed_ns);
+	uint64_t unconfirmed_ns = now_ns() - lock->confirmed_ns;
+	uint64_t doubt_ns = lock->opts.doubt_ns, left_ns = doubt_ns - MIN(doubt_ns, unconfirmed_ns);
 
 	if (rc == -WEFT_EEXPIRED)
 		fail(lock, rc);

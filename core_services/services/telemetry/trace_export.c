@@ -177,7 +177,7 @@ static int send_with_retries(struct trace_destination *to, struct trace_batch *b
 	const uint64_t deadline_ns = to->timeout_ns ? MAX(now_ns(), to->retry_at_ns) + to->timeout_ns : WEFT_NEVER;
 
 	for (uint64_t backoff_ns = BACKOFF_FIRST_NS;; backoff_ns *= 2) {
-		uint64_t random = 0, delay_ns;
+		uint64_t random = 0, start_ns, delay_ns;
 		int rc;
 
 		if (to->is_needed)
@@ -185,8 +185,9 @@ static int send_with_retries(struct trace_destination *to, struct trace_batch *b
 		for (; now_ns() < to->retry_at_ns; account_overflows(to))
 			nanosleep(&(struct timespec){.tv_nsec = IDLE_NS / 4}, NULL);
 		*batch = (struct trace_batch){.spans = batch->spans, .count = batch->count};
+		start_ns = now_ns();
 		if (to->timeout_ns)
-			batch->timeout_ns = deadline_ns - MIN(now_ns(), deadline_ns - 1);
+			batch->timeout_ns = deadline_ns - MIN(start_ns, deadline_ns - 1);
 		rc = to->send(batch);
 		if (rc != -WEFT_EAGAIN)
 			return rc;
