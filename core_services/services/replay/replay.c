@@ -145,6 +145,7 @@ static int receive_reply(struct weft_replay *replay, const struct weft_topic_mes
 	struct replay_reader *reader = &replay->reader;
 	struct replay_cursor *cursor = &replay->cursor;
 	struct replay_answer answer;
+	uint64_t wall_ns;
 
 	if (!weft__reader_receive(reader, message, &answer) ||
 	    (answer.next.recorder != cursor->position.recorder && !accept_log(replay, &answer)))
@@ -168,7 +169,8 @@ static int receive_reply(struct weft_replay *replay, const struct weft_topic_mes
 	if (answer.is_at_end)
 		replay->complete_ns = reader->asked_ns;
 	reader->request.recording = 0; /* it names the recorder, which may restart without its recording */
-	cursor->since_ns = MIN(cursor->since_ns, weft__replay_wall_ns()); /* a future time counts as now */
+	wall_ns = weft__replay_wall_ns();
+	cursor->since_ns = MIN(cursor->since_ns, wall_ns); /* a future time counts as now */
 	reader->request.query.since_ns = cursor->since_ns;
 	if (answer.is_replicated) /* a log that replaces this one is read in full */
 		reader->request.query.last = false;
