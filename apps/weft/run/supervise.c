@@ -131,7 +131,7 @@ static int poll_timeout_ms(const struct launch *run)
 {
 	uint64_t next_ns = run->term_ns < run->kill_ns ? run->term_ns : run->kill_ns, at_ns = now_ns();
 
-	if (!run->running && !run->output.text)
+	if ((!run->running && !run->output.text) || run->term_ns <= at_ns)
 		return 0;
 	if (next_ns == WEFT_NEVER)
 		return -1;
