@@ -218,18 +218,25 @@ static void a_message_whose_path_breaks_comes_once_to_the_same_place(void)
 
 /* ---- sealed memory ---- */
 
-/* The removal waits for both nodes, so it runs beside them. */
+/*
+ * The removal waits for both nodes, so it runs beside them. They are not polled while the devices are created: a node whose peer
+ * has disconnected gives the link up after 10 s of polling, and an emulated CPU can need longer.
+ */
 static void regions_are_registered_again_with_devices_that_come_back(void)
 {
-	static char *const command[] = {"/bin/sh", "/run/make-rdma", "anew", NULL};
+	static char *const removal[] = {"/bin/sh", "-c", "rdma link del rxe0 && rdma link del rxe1", NULL};
+	static char *const creation[] = {"/bin/sh", "/run/make-rdma", "anew", NULL};
 	int status = -1;
 	pid_t child;
 
 	setenv("WEFT_PEER_TIMEOUT", "60s", 1);
 	begin(FIXTURE_TWO_PATHS, false);
 	unsetenv("WEFT_PEER_TIMEOUT");
-	CU_ASSERT_EQUAL_FATAL(posix_spawn(&child, *command, NULL, NULL, command, environ), 0);
+	CU_ASSERT_EQUAL_FATAL(posix_spawn(&child, *removal, NULL, NULL, removal, environ), 0);
 	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, status >= 0 || waitpid(child, &status, WNOHANG) == child));
+	CU_ASSERT_EQUAL_FATAL(status, 0);
+	CU_ASSERT_EQUAL_FATAL(posix_spawn(&child, *creation, NULL, NULL, creation, environ), 0);
+	CU_ASSERT_EQUAL_FATAL(waitpid(child, &status, 0), child);
 	CU_ASSERT_EQUAL_FATAL(status, 0);
 	CU_ASSERT_TRUE_FATAL(PAIR_UNTIL(&pair, pair.sender->path));
 	send_loan(pair.sender, source_wrap(&source), WEFT_ZERO_COPY);
