@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * Usage: echo_load serve|call SERVICE
+ * Usage: echo_load serve|call SERVICE [--failover]
  * The caller sends numbered requests of many sizes, a few at a time and with pauses, and prints "replies COUNT" after each group.
- * It exits with 1 at the first error or wrong reply.
+ * It exits with 1 at the first error or wrong reply. With --failover, one group's worth of requests may fail with -WEFT_EPEERRESET.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +18,7 @@
 static const size_t sizes[GROUP] = {64, 1100, 5000, 100000};
 static unsigned char payloads[GROUP][100000];
 static unsigned long replies;
+static unsigned int resets_allowed;
 
 static void check(int rc)
 {
@@ -41,6 +42,11 @@ static void on_reply(struct weft_rx *reply, int status, void *user)
 	replies++;
 	if (status == -WEFT_EAGAIN)
 		return;
+	if (status == -WEFT_EPEERRESET && resets_allowed) {
+		resets_allowed--;
+		puts("a request was reset");
+		return;
+	}
 	check(status);
 	if (reply->len_bytes != *size || memcmp(reply->data, payloads[size - sizes], *size) != 0)
 		check(-WEFT_EPROTO);
@@ -76,7 +82,9 @@ int main(int argc, char **argv)
 	struct weft_route *route;
 	struct weft_node *node;
 
-	if (argc != 3)
+	if (argc == 4 && strcmp(argv[3], "--failover") == 0)
+		resets_allowed = GROUP;
+	else if (argc != 3)
 		return 2;
 	(void)setvbuf(stdout, NULL, _IOLBF, 0);
 	weft_log_set_sink(weft_log_to_stderr, WEFT_LOG_WARN, NULL);
