@@ -4,13 +4,13 @@ import json
 import os
 import re
 import time
-from pathlib import Path
 
 import pytest
 
 from cluster import ask
 from harness import BUILD, SOURCE, Host, Network, Process, compile_c, eventually
 from server_helpers import MIB, await_status, describe_nic, enroll, fetch
+from threads import of_each_thread
 
 
 def finding(host: Host, name: str) -> str:
@@ -250,7 +250,7 @@ def start_program(host: Host, name: str) -> Process:
 
 
 def pinned_cpus(process: Process) -> set[int]:
-    masks = [os.sched_getaffinity(int(task.name)) for task in Path(f"/proc/{process.pid}/task").iterdir()]
+    masks = of_each_thread(process.pid, os.sched_getaffinity).values()
     return {min(mask) for mask in masks if len(mask) == 1}
 
 

@@ -17,6 +17,7 @@ from job_helpers import slurm_variables, start_step
 from repair_helpers import await_healthy, weft
 from replay_helpers import join
 from supervision_helpers import NOBODY, apply, instances, running, supervise
+from threads import child_pids
 from topic_helpers import numbers, publish, subscribe
 
 pytestmark = pytest.mark.virtual
@@ -123,8 +124,7 @@ def test_a_dead_service_and_a_finished_measurement_are_forgotten(rack):
 def test_weftd_kills_a_measurement_agent_that_outlives_its_lifetime(rack, test, lifetime_s):
     """The lifetime is two minutes and twice the duration, or two minutes and an hour."""
     def agents():
-        files = Path(f"/proc/{second.member.pid}/task").glob("*/children")
-        return [int(pid) for file in files for pid in file.read_text().split()]
+        return child_pids(second.member.pid)
 
     first, second = rack.up(2, voters=1)
     client = first.start("weft", "perf", *test, "--to", second.name)

@@ -4,12 +4,12 @@ import json
 import os
 import random
 import signal
-from pathlib import Path
 
 import pytest
 
 from cluster import NETWORKS, all_alive, ask, await_states, states
 from harness import eventually
+from threads import threads_named
 
 
 def events(watcher):
@@ -176,8 +176,7 @@ def test_the_overlay_has_a_core_of_its_own_if_one_is_left(host):
     cores = "--control-cores", control, "--worker-cores", spare
     member = host.weftd("--founders", 1, *cores)
     await_states([host], {"h0": "alive"})
-    tasks = Path(f"/proc/{member.pid}/task").iterdir()
-    thread, = [int(task.name) for task in tasks if (task / "comm").read_text() == "mesh\n"]
+    thread, = threads_named(member.pid, "mesh")
     assert os.sched_getaffinity(thread) == {spare}
     plan = json.loads(host.run("weftd", *cores, "--share", "udp:127.0.0.1:7000", "--require", "pinning", "--dry-run",
                                "--json").stdout)

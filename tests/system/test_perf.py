@@ -12,6 +12,7 @@ import pytest
 
 from harness import eventually
 from perf_helpers import BRIEF, PATIENT, PLAIN, measure, perf, serve
+from threads import threads_named
 
 
 def child_of(process):
@@ -20,8 +21,7 @@ def child_of(process):
 
 def await_worker(client):
     """Waits for its worker thread, which starts once the server has accepted the test. Until then a client retries."""
-    tasks = Path(f"/proc/{client.popen.pid}/task")
-    eventually(lambda: "perf-worker" in {task.read_text().strip() for task in tasks.glob("*/comm")})
+    eventually(lambda: threads_named(client.popen.pid, "perf-worker"))
 
 
 def test_one_server_serves_one_test_after_another(host):

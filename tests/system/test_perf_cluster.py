@@ -15,14 +15,14 @@ from access_helpers import NOBODY, USER
 from cluster import Cluster
 from harness import eventually
 from perf_helpers import BRIEF, PATIENT, limit, lose, measure, perf
+from threads import child_pids
 
 HEADER_BYTES = 14 + 20 + 8 + 48  # Ethernet, IPv4, UDP, and weft's with its authentication tag
 CLUSTER = "weft", "perf", "cluster", "--cores", "none"
 
 
 def agents(host):
-    files = Path(f"/proc/{host.member.pid}/task").glob("*/children")
-    return [pid for file in files for pid in file.read_text().split()]
+    return [str(pid) for pid in child_pids(host.member.pid)]
 
 
 def received_payload(host):

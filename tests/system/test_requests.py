@@ -9,6 +9,7 @@ import pytest
 
 from cluster import write_secret
 from harness import SOURCE, compile_c, eventually
+from threads import threads_named
 
 
 def serve(host, program, *words, wrapper=(), env=None):
@@ -230,8 +231,7 @@ def test_the_runner_leaves_the_core_of_a_pinned_program_unless_it_is_placed(clus
 
     def runner_cpus(env):
         server = serve(host, program, wrapper=("taskset", "-c", cpu), env=env)
-        return next(os.sched_getaffinity(int(task.name)) for task in Path(f"/proc/{server.popen.pid}/task").iterdir()
-                    if (task / "comm").read_text() == "weft-runner\n")
+        return os.sched_getaffinity(threads_named(server.popen.pid, "weft-runner")[0])
     assert cpu not in runner_cpus({})
     assert runner_cpus({"WEFT_RUNNER_CORES": str(cpu)}) == {cpu}
 

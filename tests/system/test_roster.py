@@ -3,7 +3,6 @@
 import contextlib
 import ctypes
 import os
-import pathlib
 import re
 import shutil
 import signal
@@ -14,6 +13,7 @@ import pytest
 from cache_helpers import assert_gets, cache, put, random_file
 from cluster import Cluster, all_alive, ask, await_states, states, succeed
 from harness import SOURCE, eventually
+from threads import threads_named
 from topic_helpers import account, numbers, publish, subscribe
 
 MISSING = "ab" * 32
@@ -333,8 +333,7 @@ signal.pause()"""
 def stopped_thread(process, name):
     """A signal would stop all threads of the process."""
     libc = ctypes.CDLL(None)
-    thread, = (int(task.name) for task in pathlib.Path(f"/proc/{process.popen.pid}/task").iterdir()
-               if (task / "comm").read_text().strip() == name)
+    thread, = threads_named(process.popen.pid, name)
     if libc.ptrace(PTRACE_SEIZE, thread, None, None) != 0:
         pytest.skip("ptrace is not allowed")
     try:
