@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * The link's state machine. docs/internals/architecture.md has the diagram.
+ * The link's state machine. The table in is_legal lists the transitions.
  */
 #include "link/link.h"
 #include "link/links.h"

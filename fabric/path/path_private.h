@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Paths over datagrams, inside. The link above sees the paths of any driver (weft/driver.h); below is a net driver
- * (weft/net.h), which may lose, duplicate and reorder packets. docs/internals/path.md has a map of the folders.
+ * (weft/net.h), which may lose, duplicate and reorder packets. docs/internals/path.md describes the protocol.
  *
  * A path and a port consist of parts, each declared by the module that owns it. A port and its paths belong to the port's
  * worker; the device (device.h) belongs to the runner.
