@@ -99,7 +99,7 @@ struct weft_node_opts {
 	unsigned int links_max;
 	unsigned int channels_max; /* open channels of the node; default 1024 */
 	/* Users, besides our own, whose nodes may connect and be connected to. Default (NULL): $WEFT_ALLOWED_UIDS, such as
-	 * "998,1000", else none. Copied */
+	 * "998,1000", else the default that weft(1) gives for that variable. Copied */
 	const uint32_t *allowed_uids;
 	unsigned int allowed_uid_count;
 	/* weft_require bits: fail with -WEFT_EDEGRADED instead of falling back. $WEFT_REQUIRE adds to them */
