@@ -138,7 +138,7 @@ _weft_options()
 	topics-recordings | topics-groups) echo "--help" ;;
 	topics-recordings-ls | topics-recordings-end | topics-recordings-forget) echo "--cluster= --member= --timeout= --json --help" ;;
 	topics-recordings-set) echo "--copies= --cluster= --member= --timeout= --json --help" ;;
-	sub) echo "--count= --policy= --depth= --history= --from= --cursor= --recorder= --recording= --until-caught-up --group= --partitions= --session-timeout= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
+	sub) echo "--count= --policy= --depth= --history= --sync --from= --cursor= --recorder= --recording= --until-caught-up --group= --partitions= --session-timeout= --raw --verbose --cluster= --member= --timeout= --json --help" ;;
 	selftest) echo "--listen= --to= --output= --max-size= --duration= --security= --key-file= --tls-dir= --json --help" ;;
 	recv) echo "--driver= --listen= --security= --key-file= --tls-dir= --help" ;;
 	perf) echo "--size= --window= --count= --duration= --interval= --rate= --workers= --streams= --pattern= --processes= --repeat= --min-rate= --max-latency= --max-loss= --csv --output= --cores= --no-touch --spin --driver= --to= --peers= --listen= --security= --key-file= --tls-dir= --json --help" ;;

@@ -292,7 +292,8 @@ void weft__topic_bridge_receive(struct topic_endpoint *endpoint, struct topic_pe
 			return;
 		if (!weft__topic_task_post_all(bridge, &task, in.next, in.left_bytes))
 			topic_request(core, peer, TOPIC_DUE_QUERY);
-	} else if (bridge->shard_count && header.type != TOPIC_CHECK && !weft__topic_stream_find(core, header.id)) {
+	} else if (bridge->shard_count && header.type != TOPIC_CHECK && header.type != TOPIC_SYNC &&
+		   !weft__topic_stream_find(core, header.id)) {
 		struct weft__decoder body = in;
 		bool may_assign = header.type == TOPIC_OFFER && (own || (weft__topic_offer_decode(&body, &offer) &&
 									 offer.flags & TOPIC_OFFER_BLOCKS));

@@ -85,6 +85,7 @@ static const struct topic_transport transport = {.send = send_frame,
 						 .send_control = send_control,
 						 .broadcast = broadcast_frame,
 						 .takes_broadcast_interest = takes_broadcast_interest,
+						 .is_excluded = weft__topic_host_is_excluded,
 						 .on_gone = on_gone};
 
 static void discard_outboxes(struct topic_host *host)

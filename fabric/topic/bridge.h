@@ -94,6 +94,7 @@ struct topic_shard {
 	struct topic_ring ring;
 	_Atomic size_t pending_bytes; /* of the tasks that were posted to it */
 	_Atomic bool is_resync_due;   /* a session's frame was dropped, and a task that repairs it is pending */
+	_Atomic uint64_t sync_number; /* it has run all tasks from before this request (sync.h) */
 	unsigned int assigned;        /* streams, under the bridge's lock */
 	unsigned int lane_streams[TOPIC_LANES];
 	size_t broadcast_bytes; /* as routed_bytes */
@@ -239,6 +240,8 @@ topic_send_fn weft__topic_routed_relay;
 void weft__topic_routed_resync(struct topic_host *host);
 /* On the mesh's thread. Errors as weft_mesh_send. */
 int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes);
+/* On the mesh's thread. As is_excluded in topic_transport. */
+bool weft__topic_host_is_excluded(const struct topic_peer *peer);
 /* Moves the frames in the shards' rings to the outboxes. */
 void weft__topic_rings_drain(struct weft_topic_bridge *bridge);
 void weft__topic_outboxes_drain(struct weft_topic_bridge *bridge);

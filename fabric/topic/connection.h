@@ -71,10 +71,11 @@ bool weft__topic_discovery_holds(const struct topic_core *core, const struct top
 void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_stream *stream);
 /*
  * Interest takes the sockets, and messages can overtake it on the channel. So a session announces its subscriptions before it
- * publishes, and reads the other sessions' sockets before it opens a publisher. The latter uses the endpoint's input buffer.
+ * publishes, and reads the other sessions' sockets before it opens a publisher. If the topic is new to its filter (sync.h), it reads
+ * the bridge's too. Reading uses the endpoint's input buffer.
  */
 void weft__topic_announce_now(struct topic_endpoint *endpoint);
-void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint);
+void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint, const char *topic);
 /*
  * Before a publisher opens, flushes or closes: updates the time and the saved recordings, and looks for a bridge that has returned.
  * After the grace time these calls do not wait, so the worker may never get to poll its sockets.

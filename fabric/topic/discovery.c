@@ -5,6 +5,7 @@
 #include "topic/connection.h"
 #include "topic/loss.h"
 #include "topic/recordings_file.h"
+#include "topic/sync.h"
 
 #include <poll.h>
 
@@ -208,19 +209,35 @@ static void read_socket(struct connection *connection)
 		if (len <= 0)
 			return;
 		weft__topic_local_receive(connection->first, endpoint->input, (size_t)len);
+		weft__topic_saved_will_on_frame(connection->first);
 		weft__topic_discovery_note(connection->first);
 	}
 }
 
-void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint)
+/* True: the topic is new to the session's filter. */
+static bool announce_filter(struct topic_core *core, const char *topic)
 {
+	bool was_stale = core->is_interest_stale;
+
+	if (!weft__topic_sync_on_publisher(core, topic))
+		return false;
+	weft__topic_interest_poll(core);
+	core->is_interest_stale = was_stale; /* the next poll writes the snapshot */
+	core->is_interest_due = core->is_interest_blocked;
+	return true;
+}
+
+void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint, const char *topic)
+{
+	bool is_new = announce_filter(topic_endpoint_core(endpoint), topic);
+
 	for (struct weft_list *at = endpoint->connections.next; at != &endpoint->connections;) {
 		struct connection *polled[POLLED_MAX];
 		struct pollfd fds[POLLED_MAX];
 		unsigned int count = 0;
 
 		for (; at != &endpoint->connections && count < POLLED_MAX; at = at->next) {
-			if (!CONNECTION(at)->first || topic_is_bridge(&CONNECTION(at)->peer))
+			if (!CONNECTION(at)->first || (topic_is_bridge(&CONNECTION(at)->peer) && !is_new))
 				continue;
 			polled[count] = CONNECTION(at);
 			fds[count++] = (struct pollfd){.fd = CONNECTION(at)->watch.fd, .events = POLLIN};

@@ -54,6 +54,7 @@ enum topic_frame_type {
 	TOPIC_WILL,
 	TOPIC_ACTIVITY,
 	TOPIC_BARRIER,
+	TOPIC_SYNC,
 };
 
 struct topic_header {

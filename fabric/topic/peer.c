@@ -13,6 +13,7 @@
 #include "topic/barrier.h"
 #include "topic/loss.h"
 #include "topic/restart.h"
+#include "topic/sync.h"
 
 #include <limits.h>
 #include <weft/hash.h>
@@ -65,6 +66,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 			weft__topic_stream_detach(core, stream);
 	}
 	weft__topic_loss_on_remove(core, peer);
+	weft__topic_sync_on_move(core, peer, NULL);
 	weft_list_remove(&peer->link);
 	core->host_count -= peer->zone == TOPIC_ZONE_HOSTS;
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS;
@@ -98,6 +100,7 @@ void weft__topic_peer_move(struct topic_core *core, struct topic_peer *from, str
 		if (TOPIC_STREAM(at)->upstream == from)
 			weft__topic_stream_set_state(core, TOPIC_STREAM(at), TOPIC_STREAM(at)->state, to);
 	}
+	weft__topic_sync_on_move(core, from, to);
 	*from = (struct topic_peer){.transport = from->transport};
 }
 
@@ -288,6 +291,8 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 		weft__topic_confirmation_update(core, has_recordings &&
 							      !(flags & (TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE)));
 	}
+	if (topic_is_session(peer) && in->left_bytes >= 8)
+		peer->status.unused_topics = ~weft__decode_uint(in, 8);
 	weft__topic_outage_receive(core, peer, *in);
 	if (flags & TOPIC_STATUS_QUERY)
 		topic_request(core, peer, TOPIC_DUE_STATUS);

@@ -45,6 +45,7 @@ struct topic_peer_status {
 	uint64_t digest,
 		recovered_digest;     /* a session's id, or weft__topic_interested_hosts: now, and before a restart */
 	uint64_t startup_deadline_ns; /* until when publishers should wait for a bridge that is starting */
+	uint64_t unused_topics;       /* the complement of a session's filter (sync.h); 0 if it sends none */
 	bool had_rules;               /* before its last restart */
 };
 

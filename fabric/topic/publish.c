@@ -4,6 +4,7 @@
  * blocks that are lent at the next poll.
  */
 #include "topic/loss.h"
+#include "topic/sync.h"
 
 #define BURST_NS UINT64_C(200000) /* after a longer burst, within which the next one continues it */
 
@@ -13,6 +14,7 @@ int weft__topic_publisher_open(struct topic_core *core, const char *topic, struc
 
 	if (rc < 0)
 		return rc;
+	weft__topic_sync_on_publisher(core, topic);
 	(*out)->next = (*out)->floor = 1;
 	(*out)->opened_ns = core->now_ns;
 	(*out)->flags = TOPIC_OFFER_LAZY;

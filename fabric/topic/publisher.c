@@ -28,7 +28,7 @@ static int publisher_open(struct weft_topics *topics, const char *topic, const s
 	if (!publisher)
 		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", topic);
 	weft__topic_discovery_refresh(&topics->endpoint);
-	weft__topic_discovery_catch_up(&topics->endpoint);
+	weft__topic_discovery_catch_up(&topics->endpoint, topic);
 	rc = weft__topic_publisher_open(topic_endpoint_core(&topics->endpoint), topic, &publisher->stream);
 	if (rc < 0) {
 		free(publisher);

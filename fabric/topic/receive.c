@@ -5,6 +5,7 @@
  */
 #include "topic/barrier.h"
 #include "topic/loss.h"
+#include "topic/sync.h"
 
 #define SEEK_INTERVAL_NS UINT64_C(20000000)
 #define QUIET_NS UINT64_C(10000000000)
@@ -274,6 +275,8 @@ static bool dispatch(struct topic_core *core, struct topic_peer *peer, const str
 		return weft__topic_loss_receive(core, peer, id, sequence, in);
 	case TOPIC_ACTIVITY:
 		return weft__topic_activity_receive(core, peer, id, in);
+	case TOPIC_SYNC:
+		return weft__topic_sync_receive(core, peer, id, sequence, in);
 	case TOPIC_REFUSED:
 		weft__topic_refusal_receive(core, peer, id);
 		return true;

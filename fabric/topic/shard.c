@@ -170,6 +170,30 @@ static void on_completeness(struct topic_shard *shard, const struct topic_task *
 	shard->endpoint.core.is_incomplete = task->value;
 }
 
+static void on_sync(struct topic_shard *shard, const struct topic_task *task)
+{
+	/* pairs with the load in collect_sync_numbers */
+	atomic_store_explicit(&shard->sync_number, task->value, memory_order_release);
+	weft__topic_endpoint_wake(&shard->bridge->endpoint);
+}
+
+/* A shard may receive a message before it runs its tasks, so a sync request waits until each has applied the interest. */
+static void tell_sync(struct topic_core *core, uint64_t number)
+{
+	tell(WEFT_CONTAINER_OF(core, struct weft_topic_bridge, endpoint.core),
+	     &(struct topic_task){.run = on_sync, .value = number}, NULL, 0);
+}
+
+static void collect_sync_numbers(struct weft_topic_bridge *bridge)
+{
+	uint64_t lowest = UINT64_MAX;
+
+	for (unsigned int i = 0; i < bridge->shard_count; i++)
+		/* pairs with the store in on_sync */
+		lowest = topic_min(lowest, atomic_load_explicit(&bridge->shards[i].sync_number, memory_order_acquire));
+	bridge->endpoint.core.syncs.reached_by_shards = lowest;
+}
+
 /* Before a poll, which may send a status that says that the bridge is complete. */
 static void exchange_with_shards(struct topic_endpoint *endpoint)
 {
@@ -177,6 +201,8 @@ static void exchange_with_shards(struct topic_endpoint *endpoint)
 
 	weft__topic_stall_check(bridge);
 	weft__topic_rings_drain(bridge);
+	if (!weft_list_empty(&endpoint->core.syncs.requests))
+		collect_sync_numbers(bridge);
 	if (bridge->is_incomplete == endpoint->core.is_incomplete)
 		return;
 	bridge->is_incomplete = endpoint->core.is_incomplete;
@@ -278,6 +304,7 @@ int weft__topic_shards_open(struct weft_topic_bridge *bridge, struct weft_worker
 	bridge->pending_limit_bytes = PENDING_LIMIT_BYTES;
 	bridge->endpoint.prepare = exchange_with_shards;
 	bridge->endpoint.core.barriers.on_announce = tell_versions;
+	bridge->endpoint.core.syncs.on_start = tell_sync;
 	rc = weft__topic_direct_open(bridge);
 	for (unsigned int i = 0; i < count; i++) {
 		struct topic_shard *shard = &bridge->shards[i];

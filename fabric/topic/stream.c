@@ -5,6 +5,7 @@
 #include "topic/barrier.h"
 #include "topic/linger.h"
 #include "topic/loss.h"
+#include "topic/sync.h"
 
 #define IDLE_STREAMS_MAX 16384u
 #define TOMBSTONES 196608u /* fills a table of 8 MiB */
@@ -35,6 +36,7 @@ void weft__topic_core_init(struct topic_core *core, struct weft_worker *worker, 
 	weft_list_init(&core->starved);
 	weft_list_init(&core->linger.streams);
 	weft_list_init(&core->barriers.streams);
+	weft_list_init(&core->syncs.requests);
 	weft_random_seed(&core->random, seed);
 	weft__topic_index_init(&core->index, weft_random_next(&core->random));
 	core->tombstones.key = core->index.by_token.key[1];
@@ -480,6 +482,8 @@ unsigned int weft__topic_poll(struct topic_core *core)
 		core->deadline_ns = core->peers_deadline_ns;
 	if (core->linger.count)
 		weft__topic_linger_expire(core, core->now_ns);
+	if (!weft_list_empty(&core->syncs.requests))
+		count += weft__topic_sync_poll(core);
 	weft__topic_memory_poll(core);
 	return count;
 }

@@ -5,7 +5,9 @@
 #include "topic/connection.h"
 #include "topic/run.h"
 #include "topic/session.h"
+#include "topic/sync.h"
 
+#include <stdio.h>
 #include <weft/opts.h>
 #include <weft_internal/replay_topics.h>
 
@@ -108,6 +110,66 @@ int weft_subscriber_open(struct weft_topics *topics, const char *pattern, const 
 	else if (owns_session)
 		weft_topics_close(&topics);
 	return rc;
+}
+
+static bool has_synced(const void *argument)
+{
+	const struct topic_subscription *subscription = argument;
+
+	return subscription->sync->state == TOPIC_SYNC_FINISHED;
+}
+
+static int explain_failure(const struct weft_subscriber *subscriber, struct topic_blocker blocker)
+{
+	char who[32] = "weftd";
+
+	/* The protocol does not know a session that has never answered. */
+	WEFT_LIST_FOR_EACH(at, &subscriber->topics->endpoint.connections)
+		if (CONNECTION(at)->is_unanswered && CONNECTION(at)->slot != TOPIC_BRIDGE_SLOT)
+			blocker = (struct topic_blocker){.pid = (uint32_t)CONNECTION(at)->pid};
+	if (blocker.pid)
+		snprintf(who, sizeof who, "process %u", blocker.pid);
+	return weft_set_error(
+		WEFT_EUNREACHABLE,
+		"subscribing to \"%s\": %s on %s has not confirmed it, and may be stopped, unreachable or "
+		"older than version 0.5.0",
+		subscriber->subscription.pattern, who, *blocker.host ? blocker.host : "this host");
+}
+
+/* weftd denies a pattern once, also if several subscriptions have it. */
+static bool is_denied(const struct topic_subscription *subscription)
+{
+	WEFT_LIST_FOR_EACH(at, &subscription->interest.node->interests)
+		if (TOPIC_INTEREST(at)->subscription && TOPIC_INTEREST(at)->subscription->was_denied)
+			return true;
+	return false;
+}
+
+static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t timeout_ns)
+{
+	struct topic_subscription *subscription = &subscriber->subscription;
+	int rc;
+
+	if (!weft__topic_sync_begin(topic_endpoint_core(&subscriber->topics->endpoint), subscription))
+		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", subscription->pattern);
+	rc = weft__topic_wait(subscriber->topics, timeout_ns, has_synced, subscription);
+	if (rc == -WEFT_ETIMEDOUT)
+		return weft_set_error_static(WEFT_ETIMEDOUT, "the subscription has not taken effect in time");
+	if (rc == 0 && subscription->sync->result == TOPIC_SYNC_FAILED) {
+		rc = explain_failure(subscriber, subscription->sync->blocker);
+		weft__topic_sync_cancel(subscription); /* so that the next call asks again */
+	}
+	if (rc == 0 && is_denied(subscription))
+		rc = weft_set_error(WEFT_EACCES, "subscribing to \"%s\": " TOPIC_DENIED_TEXT, subscription->pattern);
+	return rc;
+}
+
+int weft_subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline_ns)
+{
+	struct weft_topics *topics = subscriber->topics;
+
+	topic_enter(topics);
+	return topic_leave(topics, subscriber_sync(subscriber, weft__topic_timeout(topics, deadline_ns)));
 }
 
 void weft__topic_subscriber_free(struct weft_subscriber *subscriber)

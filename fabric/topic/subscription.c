@@ -5,6 +5,7 @@
 #include "topic/barrier.h"
 #include "topic/restart.h"
 #include "topic/run.h"
+#include "topic/sync.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -89,6 +90,7 @@ void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription 
 		weft__topic_reader_abandon(reader);
 		weft__topic_reader_close(core, reader);
 	}
+	weft__topic_sync_cancel(subscription);
 	weft__topic_storage_release(&subscription->storage);
 	weft_list_remove(&subscription->link);
 	weft_list_remove(&subscription->in_ready);

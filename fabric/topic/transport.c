@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/sockios.h>
+#include <poll.h>
 #include <stdio.h>
 #include <sys/epoll.h>
 #include <sys/ioctl.h>
@@ -188,8 +189,31 @@ static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word
 	return sender_for(route, &sender) ?: weft__topic_lend(sender, 0, 0, id, word, loan);
 }
 
+/* A sync request is repeated, so like data it must leave room in a stopped session's socket. */
+static int send_control_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	if (type_of(frame) == TOPIC_SYNC &&
+	    weft__topic_socket_is_half_full(WEFT_CONTAINER_OF(peer, struct connection, peer)))
+		return -WEFT_EAGAIN;
+	return send_control(peer, frame, len_bytes);
+}
+
+/* The session may send on either of two connections. */
+static bool has_unread_control(const struct topic_peer *peer)
+{
+	const struct connection *first = WEFT_CONTAINER_OF(peer, const struct connection, peer);
+	bool has_unread = false;
+
+	WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
+		if (CONNECTION(at)->first == first || (!CONNECTION(at)->first && CONNECTION(at)->pid == first->pid))
+			has_unread |= poll(&(struct pollfd){.fd = CONNECTION(at)->watch.fd, .events = POLLIN}, 1, 0) !=
+				      0;
+	return has_unread;
+}
+
 const struct topic_transport weft__topic_local_transport = {.send = send_frame,
-							    .send_control = send_control,
+							    .send_control = send_control_frame,
+							    .has_unread_control = has_unread_control,
 							    .send_loan = send_loan};
 
 /* ---- receiving ---- */

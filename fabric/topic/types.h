@@ -107,6 +107,9 @@ struct topic_transport {
 	topic_send_fn *broadcast;
 	/* Whether a host notices the loss of any broadcast, and so may be told of interest by one. NULL in other zones. */
 	bool (*takes_broadcast_interest)(struct topic_peer *peer);
+	/* For sync.h; either may be NULL. Whether a session's frames wait in its socket, and whether a host is shut out. */
+	bool (*has_unread_control)(const struct topic_peer *peer);
+	bool (*is_excluded)(const struct topic_peer *peer);
 	/* Its grace time has passed. It may remove and free the peer. May be NULL. */
 	void (*on_gone)(struct topic_peer *peer);
 };
@@ -165,6 +168,7 @@ struct topic_subscription {
 	bool has_manual_ack, is_in_place, is_required;
 	bool was_denied, is_denial_due; /* by the bridge; the application hears of it once */
 	bool is_notice_due;             /* see loss.h */
+	struct topic_sync *sync;        /* see sync.h; NULL: the application has not asked */
 	/* What was taken last. */
 	struct weft_topic_message message;
 	struct weft_trace_context trace;
@@ -420,6 +424,13 @@ struct topic_barriers {
 	void (*on_announce)(struct topic_core *core); /* of a bridge with shards; else NULL */
 };
 
+struct topic_syncs { /* sync.c */
+	struct weft_list requests;
+	uint64_t topics;                     /* the filter of those that this session has had a publisher for */
+	uint64_t started, reached_by_shards; /* the numbers of requests */
+	void (*on_start)(struct topic_core *core, uint64_t number); /* of a bridge with shards; else NULL */
+};
+
 struct topic_core {
 	struct weft_worker *worker; /* for its loans, and the time of a burst */
 	uint64_t now_ns;            /* the caller sets it before each call */
@@ -461,6 +472,7 @@ struct topic_core {
 	struct topic_stall stall;
 	struct topic_linger linger;
 	struct topic_barriers barriers;
+	struct topic_syncs syncs;
 	uint64_t session_id; /* tells this session from an earlier one on its node */
 	uint64_t boot_id;    /* of a bridge's member */
 	struct weft_random random;

@@ -614,6 +614,19 @@ def test_topics_flow_between_versions_and_across_a_restart(daemons, programs, ve
         assert subscriber.wait() == 0 and list(account(subscriber).values()) == [(10001, 0)]
 
 
+@ONLY_LATER
+def test_sync_fails_until_the_last_host_is_upgraded(versions, cluster):
+    first, second = cluster.create(2, "--grace", "3s", voters=1)
+    cluster.start(first)
+    cluster.start(second, weftd=versions["old"].weftd)
+    cluster.await_ready()
+    done = first.run("weft", "sub", "--sync", "--count", 0, "t", check=False)
+    assert done.returncode == 1 and f"weftd on {second.name} has not confirmed" in done.stderr
+    cluster.restart(second, weftd=versions["new"].weftd)
+    cluster.await_ready()
+    first.run("weft", "sub", "--sync", "--count", 0, "t")
+
+
 SUBSCRIBE_AND_PUBLISH = """
 import weft
 with weft.Node() as node, node.publisher("t") as publisher:

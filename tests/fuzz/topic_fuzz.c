@@ -4,7 +4,7 @@
  * is an action byte, a length byte and a frame. Whatever they say, a subscription's sequence numbers never go back.
  */
 #include "fuzz.h"
-#include "topic/protocol.h"
+#include "topic/sync.h"
 
 #include <weft/hash.h>
 #include <weft/simulation.h>
@@ -146,8 +146,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	subscription = (struct topic_subscription){.pattern = "a.>",
 						   .depth = len_bytes ? data[0] >> 1 & 3 : 0,
 						   .history = 2};
-	if (!core.is_bridge)
-		weft__topic_subscribe(&core, &subscription);
+	core.session_id = 0; /* so that inputs can name its sync requests */
+	if (!core.is_bridge && weft__topic_subscribe(&core, &subscription))
+		weft__topic_sync_begin(&core, &subscription);
 	published = open_publisher();
 	while (in.left_bytes >= 2) {
 		uint8_t action = (uint8_t)weft__decode_uint(&in, 1);

@@ -158,6 +158,8 @@ def test_topics_cross_hosts_by_the_rules(network):
 
     refused = second.run(*NOBODY, "sub", "salaries.*", check=False)
     assert refused.returncode != 0 and "rules deny it" in refused.stderr
+    refused = second.run(*NOBODY, "sub", "--sync", "--count", 0, "salaries.*", check=False)
+    assert refused.returncode != 0 and "rules deny it" in refused.stderr
     filtered = second.start(*NOBODY, "sub", ">")
     witness = second.start("weft", "sub", ">")
     first.run("weft", "pub", "--wait", 2, "prices.gold", input="public\n")

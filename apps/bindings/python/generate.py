@@ -19,7 +19,7 @@ FUNCTIONS = {
                                   "loan_(get|data|share|release)",
     "fabric/include/weft/topic.h": "topics_(opts_init|open|drain|pending|close) publish "
                                    "publish_loan publisher_(opts_init|open|close|flush|subscribers|awaits_recorders) "
-                                   "subscriber_(opts_init|open|close|ack|keep)",
+                                   "subscriber_(opts_init|open|sync|close|ack|keep)",
     "fabric/include/weft/request.h": "call_(deadline|status)",
     "fabric/include/weft/cache.h": "blob_(fd|id_format|id_parse|release|writer_[a-z]+) "
                                    "cache_(open|close|put|put_opts_init|reserve|get|pin|remove|name_get|name_set) "

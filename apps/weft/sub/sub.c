@@ -29,6 +29,7 @@ enum {
 	OPTION_GROUP,
 	OPTION_PARTITIONS,
 	OPTION_SESSION_TIMEOUT,
+	OPTION_SYNC,
 	OPTION_UNTIL_CAUGHT_UP
 };
 
@@ -39,7 +40,7 @@ struct sub {
 	const char *pattern;
 	const char *after_separator; /* the argument that follows "--" */
 	uint64_t count;
-	bool is_raw, is_verbose, is_terminal, has_depth, is_replay, is_caught_up;
+	bool is_raw, is_verbose, is_terminal, has_depth, is_replay, is_caught_up, syncs;
 	struct weft_subscriber *subscriber;
 	struct weft_replay *replay; /* instead of the subscriber */
 	struct cursor_output output;
@@ -51,6 +52,8 @@ static const struct argp_option options[] = {
 	{"policy", 'p', "POLICY", 0, "when it falls behind: block (default), drop-oldest or latest", 0},
 	{"depth", OPTION_DEPTH, "N", 0, "how many messages drop-oldest keeps (default: 4096)", 0},
 	{"history", OPTION_HISTORY, "N", 0, "start with up to N earlier messages of each publisher", 0},
+	{"sync", OPTION_SYNC, NULL, OPTION_EXACT, "say when the subscription has taken effect on all hosts, or fail",
+	 0},
 	{"from", OPTION_FROM, "WHEN", OPTION_EXACT,
 	 "replay first: from start, last (of each topic), 10m (ago) or 2030-01-31T12:00:00Z", 0},
 	{"cursor", OPTION_CURSOR, "FILE", OPTION_EXACT, "replay from the position in FILE, and keep it up to date", 0},
@@ -141,6 +144,9 @@ static error_t parse(int key, char *arg, struct argp_state *state)
 		return 0;
 	case OPTION_RAW:
 		sub->is_raw = true;
+		return 0;
+	case OPTION_SYNC:
+		sub->syncs = true;
 		return 0;
 	case 'v':
 		sub->is_verbose = true;
@@ -296,6 +302,21 @@ static int print_messages(struct sub *sub)
 	return 0;
 }
 
+static int open_subscriber(struct sub *sub, struct weft_topics *topics)
+{
+	uint64_t now_ns = weft_clock_now(weft_clock_real()), timeout_ns = sub->cluster.timeout_ns ?: WEFT_NEVER;
+	const uint64_t began_ns = now_ns;
+	int rc = weft_subscriber_open(topics, sub->pattern, &sub->opts, &sub->subscriber);
+
+	if (rc < 0 || !sub->syncs)
+		return rc;
+	do {
+		rc = weft_subscriber_sync(sub->subscriber, now_ns + SIGNAL_CHECK_NS);
+		now_ns = weft_clock_now(weft_clock_real());
+	} while (rc == -WEFT_ETIMEDOUT && !stream_interrupted && now_ns - began_ns < timeout_ns);
+	return stream_interrupted ? 0 : rc;
+}
+
 static int open_replay(struct sub *sub, struct weft_topics *topics)
 {
 	char *cursor = NULL;
@@ -355,6 +376,8 @@ int command_sub(int argc, char **argv)
 	parse_arguments(&argp, argc, argv, &sub);
 	if (sub.has_depth && sub.opts.policy != WEFT_TOPIC_DROP_OLDEST)
 		usage_error("--depth needs --policy drop-oldest");
+	if (sub.syncs && (sub.is_replay || sub.group.name))
+		usage_error("a replay or a group reads a recording, and needs no --sync");
 	if (sub.group.name || sub.group.opts.partitions || sub.group.opts.session_timeout_ns)
 		return run_group(&sub);
 	if (sub.is_replay && (sub.opts.policy != WEFT_TOPIC_BLOCK || sub.opts.history))
@@ -367,9 +390,8 @@ int command_sub(int argc, char **argv)
 	runtime_dir_warn(opts.cluster);
 	rc = weft_topics_open(NULL, NULL, &opts, &topics);
 	if (rc == 0)
-		rc = sub.is_replay ? open_replay(&sub, topics)
-				   : weft_subscriber_open(topics, sub.pattern, &sub.opts, &sub.subscriber);
-	if (rc == 0 && sub.is_verbose)
+		rc = sub.is_replay ? open_replay(&sub, topics) : open_subscriber(&sub, topics);
+	if (rc == 0 && (sub.syncs ? !stream_interrupted : sub.is_verbose))
 		fprintf(stderr, "weft sub: subscribed to %s\n", sub.pattern);
 	if (rc == 0)
 		rc = print_messages(&sub);

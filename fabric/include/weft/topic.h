@@ -249,6 +249,14 @@ WEFT_API void weft_subscriber_opts_init(struct weft_subscriber_opts *opts, size_
  */
 WEFT_API int weft_subscriber_open(struct weft_topics *topics, const char *pattern,
 				  const struct weft_subscriber_opts *opts, struct weft_subscriber **out);
+/*
+ * Waits until the subscription has taken effect at every publisher, which needs a round trip to each host. The subscriber then
+ * gets, or is told of, all that is published afterwards. Polls the worker while it waits, and no callback may close the subscriber
+ * meanwhile. After -WEFT_ETIMEDOUT the next call continues, so a callback can poll with the deadline 0. Other errors:
+ * -WEFT_EUNREACHABLE (a host or program has not confirmed it within grace_ns plus 2 s; the next call asks again), -WEFT_EACCES
+ * (weftd's rules deny its pattern), -WEFT_EINVAL (a callback cannot wait), -WEFT_ENOMEM. Thread: session.
+ */
+WEFT_API int weft_subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline_ns);
 /* Closes a subscriber, and sets *subscriber to NULL. Thread: session. */
 WEFT_API void weft_subscriber_close(struct weft_subscriber **subscriber);
 /*

@@ -97,6 +97,7 @@ static void timers_and_topics()
 
 	auto subscriber = *node.subscribe("news.>", [&](const weft::TopicMessage &message) { news = message.bytes(); });
 	auto blocking = *weft::Subscriber::open("news.*");
+	assert(subscriber.sync(60s));
 	auto publisher = *node.publisher("news.local");
 	assert(publisher.wait(2, 60s) && publisher.publish("rain"));
 	turn_until(node, [&] { return news == "rain"; });

@@ -159,6 +159,7 @@ misuse() ->
 topics() ->
     {ok, All} = weft:subscribe("news.*", #{}),
     {ok, Latest} = weft:subscribe("news.>", #{policy => latest, active => 0}),
+    ok = weft:sync(All, infinity),
     {ok, Publisher} = weft:open_publisher("news.today"),
     until(fun() -> weft:subscribers(Publisher) =:= 2 end),
     Messages = [binary:copy(<<N>>, N * 1000) || N <- lists:seq(1, 10)],

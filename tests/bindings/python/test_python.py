@@ -481,6 +481,8 @@ def test_close_reports_a_loss_that_no_flush_has_raised(python, capfd):
 def test_topics(pair):
     a, _, b, _ = pair
     subscribers, publisher = [a.subscribe("news.*"), b.subscribe("news.>")], a.publisher("news.today")
+    subscribers[0].sync(**WAIT)
+    asyncio.run(subscribers[1].sync_async(**WAIT))
     publisher.wait_for_subscribers(2, **WAIT)
     publisher.publish(b"one")
     asyncio.run(publisher.publish_async(b""))

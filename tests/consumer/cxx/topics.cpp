@@ -53,6 +53,7 @@ void call_topics()
 	subscriber_opts.history = WEFT_TOPIC_HISTORY_MAX;
 	REQUIRE(weft_topics_open(nullptr, nullptr, &opts, &topics) == 0);
 	REQUIRE(weft_subscriber_open(topics, "a.*", &subscriber_opts, &subscriber) == 0);
+	REQUIRE(weft_subscriber_sync(subscriber, WEFT_NEVER) == 0);
 	REQUIRE(weft_publisher_open(topics, "a.b", &publisher_opts, &publisher) == 0);
 	REQUIRE(weft_publisher_wait(publisher, 1, WEFT_NEVER) == 0 && weft_publisher_subscribers(publisher) == 1);
 	REQUIRE(weft_publish(publisher, "hi", 2) == 0);

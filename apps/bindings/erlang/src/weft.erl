@@ -9,7 +9,7 @@
 -export([open_channel/2, open_sender/3, send/2, send/3, flush/1]).
 -export([request/3, send_request/3, reply/2, reply_error/2, time_left/1, start_call/1]).
 -export([open_publisher/1, open_publisher/2, publish/2, publish/3, flush/2, subscribers/1]).
--export([subscribe/2, ack/1, replay/2, cursor/1]).
+-export([subscribe/2, sync/2, ack/1, replay/2, cursor/1]).
 -export([cache_put/2, cache_get/2]).
 -export_type([channel/0, sender/0, request/0, call/0, publisher/0, subscriber/0, priority/0, active/0, reason/0, error/0,
               message/0]).
@@ -180,6 +180,10 @@ subscribe(Pattern, Options) ->
     {Manual, Required} = {flag(manual_ack, Options), flag(required, Options)},
     Open = fun(Node, _) -> weft_nif:subscribe(Node, iolist_to_binary(Pattern), Policy, History, Depth, Manual, Required) end,
     open_receiver(Open, Options).
+
+%% @doc Waits until the subscription has taken effect at every publisher.
+-spec sync(subscriber(), timeout()) -> ok | error().
+sync(Subscriber, Timeout) when is_reference(Subscriber) -> weft_node:flush(Subscriber, Timeout).
 
 %% @doc With `manual_ack': acknowledges all that has been sent to the owner.
 -spec ack(subscriber()) -> ok | error().

@@ -173,6 +173,20 @@ class Subscriber(Handle):
             lib.weft_subscriber_ack(self._reader.subscriber)
         self._loop.call(run)
 
+    def _poll_sync(self) -> int:
+        return int(lib.weft_subscriber_sync(self._reader.subscriber, 0))
+
+    def _sync(self, *, timeout: float | None = None) -> Operation[None]:
+        """Waits until the subscription has taken effect at every publisher. Raises if one cannot be reached."""
+        while True:
+            self._check_open()
+            if (status := self._poll_sync()) != -lib.WEFT_ETIMEDOUT:
+                break
+            yield None
+        check(status)
+
+    sync, sync_async = blocking(_sync), awaitable(_sync)
+
     def _view(self, message: Any) -> TopicMessage | None:
         """A large array where it is, if the budget allows it and it is in a loan that no other subscriber has."""
         out = ffi.new("struct weft_loan **")
@@ -244,6 +258,9 @@ class Replay(Subscriber):
 
     def ack(self) -> None:
         """A replay needs no acknowledgement: keep its cursor."""
+
+    def _poll_sync(self) -> int:
+        return 0  # its recorder has whatever is published meanwhile
 
     def _receive_at_once(self, may_wait: bool) -> None:
         return None

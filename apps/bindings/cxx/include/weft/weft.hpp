@@ -558,6 +558,10 @@ class Subscriber : public detail::Handle<weft_subscriber>
 			return Error::last(rc);
 		return TopicMessage{*message};
 	}
+	Result<> sync(Deadline deadline = {})
+	{
+		return detail::check(weft_subscriber_sync(get(), deadline.ns));
+	}
 	void ack()
 	{
 		weft_subscriber_ack(get());

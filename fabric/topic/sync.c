@@ -1,0 +1,318 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "topic/sync.h"
+
+#include "topic/loss.h"
+
+#include <stdio.h>
+
+#define SYNC(at) WEFT_CONTAINER_OF(at, struct topic_sync, link)
+
+enum sync_kind { SYNC_REQUEST, SYNC_CONFIRMED, SYNC_FAILED };
+
+static void request_poll(struct topic_core *core)
+{
+	core->is_interest_due = true;
+}
+
+/* NULL without memory. */
+static struct topic_sync *sync_new(struct topic_core *core, uint64_t filter)
+{
+	struct topic_sync *sync = calloc(1, sizeof *sync);
+
+	if (!sync)
+		return NULL;
+	sync->filter = filter;
+	sync->retry_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
+	weft_list_push_back(&core->syncs.requests, &sync->link);
+	request_poll(core);
+	return sync;
+}
+
+static void sync_free(struct topic_sync *sync)
+{
+	weft_list_remove(&sync->link);
+	free(sync->targets);
+	free(sync);
+}
+
+bool weft__topic_sync_begin(struct topic_core *core, struct topic_subscription *subscription)
+{
+	if (!subscription->sync)
+		subscription->sync = sync_new(core, weft__topic_loss_filter(subscription->pattern));
+	return subscription->sync != NULL;
+}
+
+void weft__topic_sync_cancel(struct topic_subscription *subscription)
+{
+	if (subscription->sync)
+		sync_free(subscription->sync);
+	subscription->sync = NULL;
+}
+
+bool weft__topic_sync_on_publisher(struct topic_core *core, const char *topic)
+{
+	uint64_t filter = weft__topic_loss_filter(topic);
+
+	if (core->syncs.topics & filter)
+		return false;
+	core->syncs.topics |= filter;
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		topic_request(core, TOPIC_PEER(at), TOPIC_DUE_STATUS);
+	return true;
+}
+
+/* ---- the peers that a request waits for ---- */
+
+static void remove_target(struct topic_sync *sync, struct topic_sync_target *target)
+{
+	*target = sync->targets[--sync->target_count];
+}
+
+/* NULL if the request does not wait for the peer. */
+static struct topic_sync_target *find_target(const struct topic_sync *sync, const struct topic_peer *peer)
+{
+	for (unsigned int i = 0; i < sync->target_count; i++)
+		if (sync->targets[i].peer == peer)
+			return &sync->targets[i];
+	return NULL;
+}
+
+/* behind: whom the peer has named, or zeros for the peer itself. The first failure is kept. */
+static void fail(struct topic_sync *sync, const struct topic_peer *peer, struct topic_blocker behind)
+{
+	if (sync->result == TOPIC_SYNC_FAILED)
+		return;
+	sync->result = TOPIC_SYNC_FAILED;
+	sync->blocker = behind;
+	if (topic_is_session(peer))
+		sync->blocker.pid = peer->pid;
+	if (peer->member)
+		snprintf(sync->blocker.host, sizeof sync->blocker.host, "%s", peer->member);
+}
+
+static bool is_exempt(const struct topic_sync *sync, const struct topic_sync_target *target)
+{
+	const struct topic_peer *peer = target->peer;
+	const struct topic_transport *transport = peer->transport;
+
+	if (!topic_is_session(peer))
+		return topic_is_expired(peer) || (transport->is_excluded && transport->is_excluded(peer));
+	return !(sync->filter & ~peer->status.unused_topics) && peer->announce.version >= target->version &&
+	       !(transport->has_unread_control && transport->has_unread_control(peer));
+}
+
+static void ask_targets(struct topic_core *core, struct topic_sync *sync)
+{
+	for (unsigned int i = sync->target_count; i--;) {
+		struct topic_sync_target *target = &sync->targets[i];
+		struct topic_peer *peer = target->peer;
+		struct weft__encoder out;
+
+		if (is_exempt(sync, target)) {
+			remove_target(sync, target);
+		} else if (topic_is_gone(peer)) {
+			fail(sync, peer, (struct topic_blocker){0});
+			remove_target(sync, target);
+		} else if (!topic_is_away(peer)) {
+			out = topic_frame(core, TOPIC_SYNC, core->session_id + sync->number, target->version);
+			weft__encode_uint(&out, SYNC_REQUEST, 1);
+			weft__encode_uint(&out, sync->filter, 8);
+			(void)peer->transport->send_control(peer, out.buffer, out.len_bytes);
+		}
+	}
+}
+
+/* ---- the life of a request ---- */
+
+/* Whether this hop has the interest, and knows all peers that need it. */
+static bool may_start(const struct topic_core *core, const struct topic_sync *sync)
+{
+	const struct topic_peer *requester = sync->requester;
+
+	if (core->is_interest_stale)
+		return false;
+	if (!requester)
+		return !core->is_incomplete && (!core->list.is_saved || topic_find_bridge(core));
+	/* Version 1 is empty, and is not sent to hosts. */
+	if (topic_max(requester->interest.version, 1) < sync->requester_version)
+		return false;
+	return !core->is_bridge || (!core->is_incomplete && (!core->is_starting || requester->member));
+}
+
+/* Without memory, the request stays queued. */
+static void start(struct topic_core *core, struct topic_sync *sync)
+{
+	size_t count = 1;
+
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		count++;
+	sync->targets = calloc(count, sizeof *sync->targets);
+	if (!sync->targets)
+		return;
+	WEFT_LIST_FOR_EACH(at, &core->peers) {
+		struct topic_peer *peer = TOPIC_PEER(at);
+
+		if (!sync->requester || weft__topic_forwards(sync->requester->group, peer->group))
+			sync->targets[sync->target_count++] = (struct topic_sync_target){peer, peer->group->version};
+	}
+	sync->state = TOPIC_SYNC_ASKING;
+	sync->number = ++core->syncs.started;
+	if (core->syncs.on_start)
+		core->syncs.on_start(core, sync->number);
+	ask_targets(core, sync);
+}
+
+static bool is_answered(const struct topic_core *core, const struct topic_sync *sync)
+{
+	return sync->state == TOPIC_SYNC_ASKING && !sync->target_count &&
+	       (!core->syncs.on_start || core->syncs.reached_by_shards >= sync->number);
+}
+
+static uint64_t timeout_of(const struct topic_core *core, const struct topic_sync *sync)
+{
+	const struct topic_peer *bridge = sync->requester ? NULL : topic_find_bridge(core);
+
+	if (sync->requester)
+		return topic_after(core->grace_ns, sync->requester->member ? 0 : TOPIC_SYNC_MARGIN_NS);
+	return topic_after(bridge ? bridge->liveness.grace_ns : core->grace_ns, 2 * TOPIC_SYNC_MARGIN_NS);
+}
+
+static void finish(struct topic_core *core, struct topic_sync *sync)
+{
+	struct weft__encoder out;
+
+	sync->state = TOPIC_SYNC_FINISHED;
+	sync->target_count = 0;
+	free(sync->targets);
+	sync->targets = NULL;
+	weft_list_remove(&sync->link);
+	if (!sync->requester)
+		return;
+	out = topic_frame(core, TOPIC_SYNC, sync->requester_id, 0);
+	weft__encode_uint(&out, sync->result == TOPIC_SYNC_OK ? SYNC_CONFIRMED : SYNC_FAILED, 1);
+	if (sync->result == TOPIC_SYNC_FAILED) {
+		weft__encode_uint(&out, sync->blocker.pid, 4);
+		weft__encode_text(&out, sync->blocker.host);
+	}
+	if (!topic_is_away(sync->requester))
+		(void)sync->requester->transport->send_control(sync->requester, out.buffer, out.len_bytes);
+	sync_free(sync);
+}
+
+/* True: it is to finish. It counts repetitions instead of time, so that a pause of this process is not blamed on a peer. */
+static bool advance(struct topic_core *core, struct topic_sync *sync)
+{
+	if (core->now_ns >= sync->retry_ns) {
+		sync->retry_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
+		sync->waited_ns += TOPIC_HEARTBEAT_NS;
+		ask_targets(core, sync);
+	}
+	if (sync->state == TOPIC_SYNC_QUEUED && may_start(core, sync))
+		start(core, sync);
+	if (is_answered(core, sync))
+		return true;
+	if (sync->waited_ns <= timeout_of(core, sync))
+		return false;
+	if (sync->target_count)
+		fail(sync, sync->targets[0].peer, (struct topic_blocker){0});
+	sync->result = TOPIC_SYNC_FAILED;
+	return true;
+}
+
+unsigned int weft__topic_sync_poll(struct topic_core *core)
+{
+	unsigned int own = 0, finished = 0;
+
+	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
+		struct topic_sync *sync = SYNC(at);
+
+		if (!sync->requester && own == TOPIC_SYNC_OWN_MAX)
+			continue;
+		if (advance(core, sync)) {
+			finish(core, sync);
+			finished++;
+			continue;
+		}
+		own += !sync->requester;
+		core->deadline_ns = topic_min(core->deadline_ns, sync->retry_ns);
+	}
+	return finished;
+}
+
+void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *from, struct topic_peer *to)
+{
+	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
+		struct topic_sync *sync = SYNC(at);
+		struct topic_sync_target *target = find_target(sync, from);
+
+		if (sync->requester == from) { /* a successor has versions of its own */
+			sync_free(sync);
+		} else if (target && to) {
+			target->peer = to;
+		} else if (target) {
+			if (topic_is_bridge(from)) /* the publishers behind it outlive it */
+				fail(sync, from, (struct topic_blocker){0});
+			remove_target(sync, target);
+			request_poll(core);
+		}
+	}
+}
+
+/* ---- frames ---- */
+
+static void receive_request(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t version,
+			    uint64_t filter)
+{
+	unsigned int count = 0;
+	struct topic_sync *sync;
+
+	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
+		if (SYNC(at)->requester == peer && SYNC(at)->requester_id == id)
+			return;
+		count += SYNC(at)->requester != NULL;
+	}
+	sync = count < TOPIC_SYNC_PEERS_MAX ? sync_new(core, filter) : NULL;
+	if (!sync)
+		return;
+	sync->requester = peer;
+	sync->requester_id = id;
+	sync->requester_version = version;
+}
+
+/* blocker: NULL if the peer has confirmed. */
+static void receive_reply(struct topic_core *core, const struct topic_peer *peer, uint64_t id,
+			  const struct topic_blocker *blocker)
+{
+	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
+		struct topic_sync *sync = SYNC(at);
+		struct topic_sync_target *target = core->session_id + sync->number == id ? find_target(sync, peer)
+											 : NULL;
+
+		if (!target)
+			continue;
+		if (blocker)
+			fail(sync, peer, *blocker);
+		remove_target(sync, target);
+		if (!sync->target_count)
+			request_poll(core);
+	}
+}
+
+bool weft__topic_sync_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t version,
+			      struct weft__decoder *in)
+{
+	uint64_t kind = weft__decode_uint(in, 1), filter = kind == SYNC_REQUEST ? weft__decode_uint(in, 8) : 0;
+	struct topic_blocker blocker = {0};
+
+	if (kind == SYNC_FAILED) {
+		blocker.pid = (uint32_t)weft__decode_uint(in, 4);
+		weft__decode_text(in, blocker.host, sizeof blocker.host);
+	}
+	if (in->failed || kind > SYNC_FAILED || core->data_worker)
+		return false;
+	if (kind == SYNC_REQUEST)
+		receive_request(core, peer, id, version, filter);
+	else
+		receive_reply(core, peer, id, kind == SYNC_FAILED ? &blocker : NULL);
+	return true;
+}

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Confirms that a subscription has taken effect at all publishers. A request follows the interest, with its version. Each hop
+ * replies once it has that version and the peers that it passes interest on to have replied. Requests are repeated until they
+ * are answered, so a hop may drop or forget one.
+ *
+ * A stopped program must not fail the requests of other applications. So a session's status has the filter of its publishers'
+ * topics, and a session whose filter does not match is not asked. Before it opens a matching publisher, it sends the new filter
+ * and then reads its sockets. The asking hop sends the interest and then checks for unread frames, so one of them sees the other.
+ */
+#ifndef WEFT_TOPIC_SYNC_H
+#define WEFT_TOPIC_SYNC_H
+
+#include "topic/protocol.h"
+
+#define TOPIC_SYNC_MARGIN_NS UINT64_C(1000000000) /* that a hop waits longer than the next, which knows who is silent */
+#define TOPIC_SYNC_OWN_MAX 64u                    /* of a session's requests that run at once; the others queue */
+#define TOPIC_SYNC_PEERS_MAX 1024u                /* requests of peers; further ones are dropped */
+
+struct topic_sync {
+	struct weft_list link; /* in the core's list until it has finished */
+	enum { TOPIC_SYNC_QUEUED, TOPIC_SYNC_ASKING, TOPIC_SYNC_FINISHED } state;
+	enum { TOPIC_SYNC_OK, TOPIC_SYNC_FAILED } result;
+	struct topic_blocker blocker; /* who has failed it. Without a process id, the host's weftd */
+	struct topic_peer *requester; /* NULL: it belongs to a subscription */
+	uint64_t requester_id, requester_version;
+	uint64_t filter; /* of the pattern: see loss.h */
+	uint64_t number, retry_ns, waited_ns;
+	unsigned int target_count;
+	struct topic_sync_target {
+		struct topic_peer *peer;
+		uint64_t version; /* of our interest */
+	} * targets;              /* that have not replied */
+};
+
+/* Sets subscription->sync, unless it has one. False without memory. */
+bool weft__topic_sync_begin(struct topic_core *core, struct topic_subscription *subscription);
+/* Frees subscription->sync, if it has one. */
+void weft__topic_sync_cancel(struct topic_subscription *subscription);
+bool weft__topic_sync_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t version,
+			      struct weft__decoder *in);
+/* After the interest is announced. Returns how many requests have finished. */
+unsigned int weft__topic_sync_poll(struct topic_core *core);
+/* A peer is replaced by another, or with to NULL, is removed. */
+void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *from, struct topic_peer *to);
+/* Before a publisher opens. True: the session's filter has grown, and its status is due. */
+bool weft__topic_sync_on_publisher(struct topic_core *core, const char *topic);
+
+#endif

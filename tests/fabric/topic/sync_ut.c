@@ -1,0 +1,255 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * Confirming subscriptions, on a simulated cluster (request_sim.h). The servers publish without a request, as if one had reached
+ * them by another route.
+ */
+#include "request_sim.h"
+#include "suite.h"
+#include "topic/sync.h"
+
+#include <CUnit/CUnit.h>
+
+#define LIMIT_NS (TOPIC_GRACE_NS + 2 * TOPIC_SYNC_MARGIN_NS + 2 * TOPIC_HEARTBEAT_NS)
+
+static void begin(void)
+{
+	weft__topic_sync_cancel(&inbox);
+	CU_ASSERT_FATAL(weft__topic_sync_begin(CLIENT, &inbox));
+}
+
+static bool finishes_within(uint64_t duration_ns)
+{
+	for (uint64_t end_ns = sim.now_ns + duration_ns;
+	     inbox.sync->state != TOPIC_SYNC_FINISHED && sim.now_ns < end_ns;)
+		run_for(SIM_STEP_NS);
+	return inbox.sync->state == TOPIC_SYNC_FINISHED;
+}
+
+static bool succeeds_within(uint64_t duration_ns)
+{
+	return finishes_within(duration_ns) && inbox.sync->result == TOPIC_SYNC_OK;
+}
+
+static bool fails_within(uint64_t duration_ns)
+{
+	return finishes_within(duration_ns) && inbox.sync->result == TOPIC_SYNC_FAILED;
+}
+
+static void publish_everywhere(void)
+{
+	for (unsigned int host = 1; host < sim.host_count; host++)
+		publish(host);
+}
+
+/* The name that host 0 has for host 1. */
+static const char *name_of_server(void)
+{
+	return weft__topic_host_find(&sim.hosts[0].hosts, weft_overlay_sim_id(sim.overlay, 1))->name;
+}
+
+static void it_waits_for_the_interest_on_each_hop(void)
+{
+	for (unsigned int hosts = 3; hosts <= 12; hosts += 9)
+		for (enum sim_hop hop = SIM_TO_BRIDGE; hop <= SIM_TO_SESSION; hop++) {
+			open_cluster(hosts, 0);
+			sim.delays_interest = hop;
+			subscribe();
+			begin();
+			CU_ASSERT(!finishes_within(2 * TOPIC_BARRIER_NS));
+			sim.delays_interest = SIM_NO_HOP;
+			CU_ASSERT(succeeds_within(SHORT_NS));
+			publish_everywhere();
+			run_for(SHORT_NS);
+			CU_ASSERT(replies == hosts - 1 && !reports);
+			close_cluster();
+		}
+}
+
+static void it_outlasts_an_outage_within_the_grace_time(void)
+{
+	for (unsigned int round = 0; round < 4 * 6; round++) {
+		unsigned int host = round & 1, restarts = round & 2, steps = round / 4;
+
+		open_cluster(3, 0);
+		subscribe();
+		begin();
+		run_for(steps * SIM_STEP_NS);
+		if (restarts)
+			sim_kill(host);
+		else
+			sim_pause(host, 2000 * SIM_MS);
+		(void)finishes_within(2000 * SIM_MS);
+		if (restarts)
+			sim_start(host);
+		CU_ASSERT(succeeds_within(LIMIT_NS));
+		publish_everywhere();
+		run_for(2 * TOPIC_GRACE_NS);
+		CU_ASSERT_EQUAL(replies, 2);
+		close_cluster();
+	}
+}
+
+static void a_dead_host_fails_it_until_the_host_expires(void)
+{
+	open_cluster(3, 0);
+	sim_kill(1);
+	subscribe();
+	begin();
+	CU_ASSERT(!finishes_within(TOPIC_GRACE_NS));
+	CU_ASSERT(fails_within(LIMIT_NS - TOPIC_GRACE_NS));
+	CU_ASSERT_STRING_EQUAL(inbox.sync->blocker.host, name_of_server());
+	run_for(2 * TOPIC_GRACE_NS);
+	begin();
+	CU_ASSERT(fails_within(SHORT_NS));
+	run_for(660000 * SIM_MS);
+	begin();
+	CU_ASSERT(succeeds_within(SHORT_NS));
+	close_cluster();
+}
+
+static void it_fails_without_its_own_weftd(void)
+{
+	open_cluster(3, 0);
+	sim_kill(0);
+	subscribe();
+	begin();
+	CU_ASSERT(fails_within(LIMIT_NS) && !*inbox.sync->blocker.host);
+	close_cluster();
+}
+
+static void a_weftd_that_may_not_know_all_publishers_fails_it(void)
+{
+	open_cluster(3, 0);
+	subscribe();
+	sim.hosts[0].bridge->core.is_starting = true;
+	begin();
+	CU_ASSERT(fails_within(LIMIT_NS) && !*inbox.sync->blocker.host);
+	sim.hosts[0].bridge->core.is_starting = false;
+	sim.hosts[1].stays_incomplete = sim.hosts[1].bridge->core.is_incomplete = true;
+	begin();
+	CU_ASSERT(fails_within(LIMIT_NS));
+	CU_ASSERT_STRING_EQUAL(inbox.sync->blocker.host, name_of_server());
+	begin();
+	sim.hosts[1].stays_incomplete = false;
+	CU_ASSERT(succeeds_within(SHORT_NS));
+	close_cluster();
+}
+
+static void ignore_start(struct topic_core *core, uint64_t number)
+{
+	(void)core, (void)number;
+}
+
+static void it_waits_for_the_shards(void)
+{
+	for (unsigned int host = 0; host < 2; host++) {
+		struct topic_syncs *syncs;
+
+		open_cluster(3, 0);
+		syncs = &sim.hosts[host].bridge->core.syncs;
+		syncs->on_start = ignore_start;
+		subscribe();
+		begin();
+		CU_ASSERT(!finishes_within(SHORT_NS));
+		syncs->reached_by_shards = syncs->started;
+		CU_ASSERT(succeeds_within(SHORT_NS));
+		close_cluster();
+	}
+}
+
+static unsigned int count_requests(const struct topic_core *core)
+{
+	unsigned int count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &core->syncs.requests)
+		count++;
+	return count;
+}
+
+static void requests_beyond_the_limits_are_confirmed_later(void)
+{
+	enum { HOSTS = TOPIC_SYNC_PEERS_MAX / TOPIC_SYNC_OWN_MAX + 1, EACH = TOPIC_SYNC_OWN_MAX + 1 };
+	static struct topic_subscription many[HOSTS][EACH];
+
+	_Static_assert(HOSTS <= SIM_HOSTS_MAX, "the simulation has that many");
+	open_cluster(HOSTS, 0);
+	sim.hosts[0].stays_incomplete = sim.hosts[0].bridge->core.is_incomplete = true;
+	for (unsigned int host = 0; host < HOSTS; host++)
+		for (struct topic_subscription *each = many[host]; each < many[host] + EACH; each++) {
+			*each = (struct topic_subscription){.pattern = "many"};
+			CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(host), each) &&
+					weft__topic_sync_begin(SESSION(host), each));
+		}
+	run_for(3 * SHORT_NS);
+	CU_ASSERT_EQUAL(count_requests(&sim.hosts[0].bridge->core), TOPIC_SYNC_PEERS_MAX);
+	CU_ASSERT_EQUAL(many[1][EACH - 1].sync->state, TOPIC_SYNC_QUEUED);
+	sim.hosts[0].stays_incomplete = false;
+	run_for(LIMIT_NS);
+	for (unsigned int host = 0; host < HOSTS; host++)
+		for (struct topic_subscription *each = many[host]; each < many[host] + EACH; each++) {
+			CU_ASSERT(each->sync->state == TOPIC_SYNC_FINISHED && each->sync->result == TOPIC_SYNC_OK);
+			weft__topic_unsubscribe(SESSION(host), each);
+		}
+	subscribe();
+	close_cluster();
+}
+
+static void closing_the_subscriber_at_any_moment_leaves_no_request(void)
+{
+	open_cluster(3, 0);
+	for (unsigned int steps = 0; steps < 8; steps++) {
+		subscribe();
+		begin();
+		run_for(steps * SIM_STEP_NS);
+		unsubscribe();
+	}
+	run_for(LIMIT_NS);
+	for (unsigned int host = 0; host < sim.host_count; host++)
+		CU_ASSERT(!count_requests(SESSION(host)) && !count_requests(&sim.hosts[host].bridge->core));
+	subscribe();
+	close_cluster();
+}
+
+static void nothing_is_missed_after_a_success_whatever_was_delayed(void)
+{
+	unsigned int successes = 0;
+
+	open_cluster(4, 0);
+	for (unsigned int round = 0; round < 60; round++) {
+		sim.delays_interest = (enum sim_hop)weft_random_below(&sim.random, SIM_TO_SESSION + 1);
+		subscribe();
+		begin();
+		run_for(weft_random_below(&sim.random, 6) * SIM_STEP_NS);
+		sim_pause((unsigned int)weft_random_below(&sim.random, 4),
+			  weft_random_below(&sim.random, 500) * SIM_MS);
+		(void)finishes_within(weft_random_below(&sim.random, 2000) * SIM_MS);
+		if (inbox.sync->state != TOPIC_SYNC_FINISHED)
+			sim.delays_interest = SIM_NO_HOP;
+		successes += succeeds_within(LIMIT_NS);
+		publish_everywhere();
+		sim.delays_interest = SIM_NO_HOP;
+		run_for(2000 * SIM_MS);
+		CU_ASSERT_FATAL(successes == round + 1 && replies == 3 * successes && !reports);
+		unsubscribe();
+		run_for(2000 * SIM_MS);
+	}
+	subscribe();
+	close_cluster();
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(it_waits_for_the_interest_on_each_hop),
+		SUITE_CASE(it_outlasts_an_outage_within_the_grace_time),
+		SUITE_CASE(a_dead_host_fails_it_until_the_host_expires),
+		SUITE_CASE(it_fails_without_its_own_weftd),
+		SUITE_CASE(a_weftd_that_may_not_know_all_publishers_fails_it),
+		SUITE_CASE(it_waits_for_the_shards),
+		SUITE_CASE(requests_beyond_the_limits_are_confirmed_later),
+		SUITE_CASE(closing_the_subscriber_at_any_moment_leaves_no_request),
+		SUITE_CASE(nothing_is_missed_after_a_success_whatever_was_delayed),
+	};
+
+	return suite_main("confirming subscriptions", cases, SUITE_COUNT(cases), argc, argv);
+}

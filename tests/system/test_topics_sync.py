@@ -1,0 +1,109 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Waiting until a subscription has taken effect."""
+import signal
+import subprocess
+
+import pytest
+
+from harness import BUILD
+from topic_helpers import publish, subscribe
+
+ENV = {"PYTHONPATH": str(BUILD / "apps/bindings/python")}
+SYNC = "weft", "sub", "--sync"
+# The requests go through a FIFO, which is faster than the subscription. No history can repair a loss.
+SERVE = """
+import sys, weft
+with weft.Node() as node, node.publisher("feed.kept", history=0) as kept:
+    print("ready", flush=True)
+    for line in open("requests"):
+        topic = line.strip()
+        if topic == "feed.kept":
+            kept.publish(b"reply")
+        else:
+            with node.publisher(topic, history=0) as publisher:
+                publisher.publish(b"reply")
+"""
+REQUEST = """
+import weft
+with weft.Node() as node, open("requests", "w") as requests:
+    for number in range(100):
+        topic = "feed.kept" if number % 2 else f"reply{number}"
+        with node.subscribe(topic) as inbox:
+            inbox.sync(timeout=30)
+            print(topic, file=requests, flush=True)
+            reply = inbox.receive(timeout=30)
+            assert reply.data == b"reply", (number, reply)
+"""
+
+
+@pytest.mark.parametrize("layout", [
+    "remote", *(pytest.param(each, marks=pytest.mark.full) for each in ("local", "monitored", "sharded"))])
+def test_a_request_that_takes_another_route_gets_its_reply(cluster, layout):
+    first, second = cluster.up(2, *(["--data-workers", 2] if layout == "sharded" else []), voters=1)
+    if layout in ("monitored", "sharded"):
+        subscribe(second, "feed.>")
+    first.run("mkfifo", "requests")
+    server = first.start("/usr/bin/python3", "-c", SERVE, env=ENV)
+    server.expect("ready")
+    (first if layout == "local" else second).run("/usr/bin/python3", "-c", REQUEST, env=ENV)
+    assert server.wait() == 0
+
+
+def failure(host, *arguments, status=1):
+    done = host.run(*SYNC, *arguments, check=False)
+    assert done.returncode == status and "subscribed to" not in done.stderr, done
+    return done.stderr
+
+
+def started_publisher(host, topic):
+    witness = subscribe(host, topic, "--count", 1)
+    publisher = publish(host, topic, "--wait", 1)
+    publisher.send(1, 1)
+    assert witness.wait() == 0
+    return publisher
+
+
+@pytest.mark.virtual
+def test_a_stopped_program_fails_it_only_if_it_may_publish_the_topic(cluster):
+    first, second = cluster.up(2, voters=1)
+    stopped = [subscribe(first, "feed.>"), started_publisher(first, "other"), started_publisher(first, "feed.a")]
+    first.run(*SYNC, "--count", 0, ">")  # weftd has then met them all
+    for process in stopped[:2]:
+        process.popen.send_signal(signal.SIGSTOP)
+    second.run(*SYNC, "--count", 0, "feed.a")
+    stopped[2].popen.send_signal(signal.SIGSTOP)
+    error = failure(second, "--count", 0, "feed.a")
+    assert f"process {stopped[2].popen.pid} on {first.name} has not confirmed" in error
+    error = failure(first, "--count", 0, "unrelated")  # they have never answered this session
+    assert any(f"process {process.popen.pid} on this host" in error for process in stopped)
+    waiting = second.start(*SYNC, "--count", 1, "feed.a")
+    for process in stopped:
+        process.popen.send_signal(signal.SIGCONT)
+    waiting.expect("subscribed to")
+    stopped[2].send(2, 2)
+    assert waiting.wait() == 0 and waiting.stdout == "2\n"
+
+
+@pytest.mark.virtual
+def test_it_fails_while_a_weftd_is_away(cluster):
+    first, second = cluster.up(2, voters=1)
+    cluster.kill(second)
+    failure(first, "--timeout", "500ms", "t", status=5)
+    assert f"weftd on {second.name} has not confirmed" in failure(first, "t")
+    assert "weftd on this host has not confirmed" in failure(second, "t")
+    cluster.start(second)
+    cluster.await_ready()
+    for host in first, second:
+        assert "subscribed to t" in host.run(*SYNC, "--count", 0, "t").stderr
+
+
+def test_it_needs_no_weftd_on_a_single_host_and_takes_no_replay(network):
+    host = network.host()
+    publisher = host.start("weft", "pub", "t", stdin=subprocess.PIPE)
+    subscriber = host.start(*SYNC, "--count", 1, "t")
+    subscriber.expect("subscribed to t")
+    publisher.popen.stdin.write(b"1\n")
+    publisher.popen.stdin.close()
+    assert subscriber.wait() == 0 and subscriber.stdout == "1\n"
+    for option in "--from=start", "--group=g":
+        assert "needs no --sync" in failure(host, option, "t", status=2)
