@@ -175,8 +175,8 @@ WEFT_API int weft_send_more(struct weft_sender *sender, const void *data, size_t
  *
  * This is the fastest way to send many messages over a network. If the channel is reliable and the peer has one
  * address, messages of equal length, up to 336 bytes, share a header. The peer receives them separately, but up to 320
- * in a turn instead of 32. Avoid it if handlers take milliseconds, because a worker whose turn lasts 3 s is considered
- * dead.
+ * in a turn instead of 32. Avoid it if handlers take milliseconds, because the receiving worker's timers and other
+ * messages wait for such a long turn.
  */
 WEFT_API int weft_send_many(struct weft_sender *sender, const struct iovec *messages, unsigned int count,
 			    unsigned int *sent);
