@@ -123,7 +123,7 @@ const struct setting_info setting_table[SETTING_COUNT] = {
 	[SETTING_ALLOWED_UIDS] = {"allowed_uids", KIND_LIST, "UID,...", NULL,
 		.help = "other users whose processes may connect"},
 	[SETTING_RULES] = {"rules", KIND_TEXT, "FILE", NULL,
-		.help = "the access rules, which a reload reads again; with rules, the page hides services, events and errors (default: allowed users may do everything)"},
+		.help = "the access rules, which a reload reads again; with rules, the page hides services, events and errors (default: allowed users may do all but what needs root)"},
 	[SETTING_LOG] = {"log", KIND_CHOICE, "error|warn|info|debug", "info",
 		.help = "the log level; the log goes to standard error", .reloads = true},
 };

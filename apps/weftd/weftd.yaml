@@ -27,7 +27,7 @@ discovery:
 # allowed_uids: [0, 1000]
 # For containers, which mount it. All programs then set WEFT_RUNTIME_DIR instead of WEFT_ALLOWED_UIDS.
 # runtime_dir: /run/weft
-# What those users may read and write; without rules, everything.
+# What those users may read and write; without rules, all but what needs root.
 # rules: /etc/weft/rules.yaml
 
 # For links that are slow or long; the same on all members.
