@@ -74,17 +74,22 @@ bool weft__topic_check_publisher(struct topic_core *core, struct topic_peer *pee
 	return false;
 }
 
-void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern)
+bool weft__topic_may_subscribe(const struct topic_core *core, const struct topic_peer *peer, const char *pattern)
 {
 	char prefix[WEFT_TOPIC_NAME_MAX + 1];
 	size_t len = strcspn(pattern, "*>");
 
 	/* Another host's patterns are those of all its users. */
 	if (!core->authorize || peer->member || core->data_worker)
-		return;
+		return true;
 	snprintf(prefix, sizeof prefix, "%.*s", (int)len, pattern);
-	if (!allows(core, peer, TOPIC_ACCESS_SUBSCRIBE,
-		    (struct weft_access_request){.name = prefix, .is_prefix = pattern[len] != 0}))
+	return allows(core, peer, TOPIC_ACCESS_SUBSCRIBE,
+		      (struct weft_access_request){.name = prefix, .is_prefix = pattern[len] != 0});
+}
+
+void weft__topic_check_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern)
+{
+	if (!weft__topic_may_subscribe(core, peer, pattern))
 		send_denial(core, peer, 0, pattern);
 }
 

@@ -85,7 +85,6 @@ static const struct topic_transport transport = {.send = send_frame,
 						 .send_control = send_control,
 						 .broadcast = broadcast_frame,
 						 .takes_broadcast_interest = takes_broadcast_interest,
-						 .is_excluded = weft__topic_host_is_excluded,
 						 .on_gone = on_gone};
 
 static void discard_outboxes(struct topic_host *host)
@@ -264,6 +263,7 @@ int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, s
 	bridge->endpoint.core.boot_id = mesh->overlay.context.boot_id;
 	bridge->uid = geteuid();
 	bridge->endpoint.bridge = bridge;
+	bridge->endpoint.core.syncs.add_hosts = weft__topic_hosts_add_to_sync;
 	bridge->endpoint.core.on_newer_format = full.on_newer_format;
 	bridge->endpoint.core.newer_format_user = full.newer_format_user;
 	bridge->hosts = (struct topic_hosts){.endpoint = &bridge->endpoint,

@@ -177,6 +177,8 @@ struct topic_host *weft__topic_host_of(struct topic_hosts *hosts, const struct w
 void weft__topic_host_gone(struct topic_peer *peer);
 /* Follows the member table. */
 void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overlay_member *member);
+/* As add_hosts in topic_syncs, from the mesh's roster. */
+void weft__topic_hosts_add_to_sync(struct topic_core *core, struct topic_sync *sync);
 void weft__topic_hosts_clear(struct topic_hosts *hosts);
 
 /* ---- absent.c, on the mesh's thread ---- */
@@ -240,8 +242,6 @@ topic_send_fn weft__topic_routed_relay;
 void weft__topic_routed_resync(struct topic_host *host);
 /* On the mesh's thread. Errors as weft_mesh_send. */
 int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes);
-/* On the mesh's thread. As is_excluded in topic_transport. */
-bool weft__topic_host_is_excluded(const struct topic_peer *peer);
 /* Moves the frames in the shards' rings to the outboxes. */
 void weft__topic_rings_drain(struct weft_topic_bridge *bridge);
 void weft__topic_outboxes_drain(struct weft_topic_bridge *bridge);

@@ -41,6 +41,8 @@ void weft__topic_discovered(struct connection *connection)
 
 	if (connection->is_unanswered && !connection->is_awaited && is_given_grace(connection))
 		endpoint->core.silent_bridges--;
+	/* A weftd that hangs up before its hello has ended, or refuses this user. */
+	endpoint->core.syncs.needs_bridge |= connection->slot == TOPIC_BRIDGE_SLOT;
 	if (connection->is_unanswered && --endpoint->unanswered_count == 0) {
 		endpoint->core.is_incomplete = false;
 		endpoint->core.is_interest_due = true;
@@ -199,7 +201,7 @@ void weft__topic_announce_now(struct topic_endpoint *endpoint)
 }
 
 /* It leaves a hang-up to the worker. */
-static void read_socket(struct connection *connection)
+static void read_socket(struct connection *connection, bool has_hung_up)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
 
@@ -209,7 +211,8 @@ static void read_socket(struct connection *connection)
 		if (len <= 0)
 			return;
 		weft__topic_local_receive(connection->first, endpoint->input, (size_t)len);
-		weft__topic_saved_will_on_frame(connection->first);
+		if (!has_hung_up)
+			weft__topic_saved_will_on_frame(connection->first);
 		weft__topic_discovery_note(connection->first);
 	}
 }
@@ -217,13 +220,16 @@ static void read_socket(struct connection *connection)
 /* True: the topic is new to the session's filter. */
 static bool announce_filter(struct topic_core *core, const char *topic)
 {
-	bool was_stale = core->is_interest_stale;
+	bool was_stale = core->is_interest_stale, was_due = core->is_interest_due;
 
 	if (!weft__topic_sync_on_publisher(core, topic))
 		return false;
+	core->syncs.is_filter_due = true;
 	weft__topic_interest_poll(core);
-	core->is_interest_stale = was_stale; /* the next poll writes the snapshot */
-	core->is_interest_due = core->is_interest_blocked;
+	core->syncs.is_filter_due = false;
+	/* Others have set these so that a poll follows. */
+	core->is_interest_stale = was_stale;
+	core->is_interest_due = was_due || core->is_interest_blocked;
 	return true;
 }
 
@@ -245,8 +251,8 @@ void weft__topic_discovery_catch_up(struct topic_endpoint *endpoint, const char 
 		if (!count || poll(fds, count, 0) <= 0)
 			continue;
 		for (unsigned int i = 0; i < count; i++)
-			if (fds[i].revents == POLLIN)
-				read_socket(polled[i]);
+			if (fds[i].revents == POLLIN || (fds[i].revents & POLLIN && topic_is_bridge(&polled[i]->peer)))
+				read_socket(polled[i], fds[i].revents != POLLIN);
 	}
 }
 

@@ -4,6 +4,7 @@
  */
 #include "topic/bridge.h"
 #include "topic/loss.h"
+#include "topic/sync.h"
 
 #include <stdio.h>
 #include <weft/hash.h>
@@ -136,6 +137,29 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 	else if (!(host->is_added = weft__topic_peer_add(core, &host->peer)))
 		log_no_memory();
 	host->peer.boot_id = member->boot_id;
+}
+
+struct roster_visit {
+	const struct weft_topic_bridge *bridge;
+	struct topic_sync *sync;
+};
+
+static void add_to_sync(const struct weft_mesh_host *listed, void *user)
+{
+	const struct roster_visit *visit = user;
+	struct topic_host *host = weft__topic_host_find(&visit->bridge->hosts, listed->id);
+
+	if (host && host->is_added)
+		weft__topic_sync_add_peer(visit->sync, &host->peer);
+	else if (listed->id != visit->bridge->own_id)
+		weft__topic_sync_add_unmet(visit->sync, listed->name, listed->state == WEFT_MESH_GONE);
+}
+
+void weft__topic_hosts_add_to_sync(struct topic_core *core, struct topic_sync *sync)
+{
+	const struct weft_topic_bridge *bridge = WEFT_CONTAINER_OF(core, struct weft_topic_bridge, endpoint.core);
+
+	weft_mesh_roster(bridge->mesh, add_to_sync, &(struct roster_visit){bridge, sync});
 }
 
 void weft__topic_hosts_clear(struct topic_hosts *hosts)

@@ -24,6 +24,7 @@ bool weft__topic_matches(const char *pattern, const char *topic);
 /* ---- access.c ---- */
 
 bool weft__topic_may_read(const struct topic_core *core, const struct topic_peer *peer, const char *topic);
+bool weft__topic_may_subscribe(const struct topic_core *core, const struct topic_peer *peer, const char *pattern);
 bool weft__topic_may_publish_any(const struct topic_core *core, const struct topic_peer *peer);
 enum topic_medium weft__topic_medium_for(const struct topic_core *core, const struct topic_peer *peer);
 /* Both tell the peer if it is denied: a pattern is, if it can match no topic that the peer may read. */

@@ -8,11 +8,6 @@
 
 #define CREDIT_BYTES (256u << 10)
 
-bool weft__topic_host_is_excluded(const struct topic_peer *peer)
-{
-	return weft__mesh_excludes(TOPIC_HOST(peer)->table->endpoint->bridge->mesh, peer->id);
-}
-
 int weft__topic_host_send(const struct topic_host *host, bool has_priority, const void *frame, size_t len_bytes)
 {
 	struct weft_mesh *mesh = host->table->endpoint->bridge->mesh;

@@ -152,6 +152,7 @@ static int start(struct weft_topics *topics, struct weft_node *node, struct weft
 		weft__topic_unsent_init(endpoint);
 		endpoint->is_bridge_accounted_for =
 			warn_of_missing_bridge(&endpoint->listeners[TOPIC_ZONE_LOCAL].domain, opts);
+		endpoint->core.syncs.needs_bridge = endpoint->is_bridge_accounted_for;
 	}
 	if (rc == 0 && topics->own_node)
 		rc = weft__progress_start_worker(&topics->progress, endpoint->worker, PAUSE_MS);

@@ -136,15 +136,6 @@ static int explain_failure(const struct weft_subscriber *subscriber, struct topi
 		subscriber->subscription.pattern, who, *blocker.host ? blocker.host : "this host");
 }
 
-/* weftd denies a pattern once, also if several subscriptions have it. */
-static bool is_denied(const struct topic_subscription *subscription)
-{
-	WEFT_LIST_FOR_EACH(at, &subscription->interest.node->interests)
-		if (TOPIC_INTEREST(at)->subscription && TOPIC_INTEREST(at)->subscription->was_denied)
-			return true;
-	return false;
-}
-
 static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t timeout_ns)
 {
 	struct topic_subscription *subscription = &subscriber->subscription;
@@ -155,12 +146,13 @@ static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t timeout_
 	rc = weft__topic_wait(subscriber->topics, timeout_ns, has_synced, subscription);
 	if (rc == -WEFT_ETIMEDOUT)
 		return weft_set_error_static(WEFT_ETIMEDOUT, "the subscription has not taken effect in time");
-	if (rc == 0 && subscription->sync->result == TOPIC_SYNC_FAILED) {
-		rc = explain_failure(subscriber, subscription->sync->blocker);
-		weft__topic_sync_cancel(subscription); /* so that the next call asks again */
-	}
-	if (rc == 0 && is_denied(subscription))
+	if (rc < 0 || subscription->sync->result == TOPIC_SYNC_OK)
+		return rc;
+	if (subscription->sync->result == TOPIC_SYNC_DENIED)
 		rc = weft_set_error(WEFT_EACCES, "subscribing to \"%s\": " TOPIC_DENIED_TEXT, subscription->pattern);
+	else
+		rc = explain_failure(subscriber, subscription->sync->blocker);
+	weft__topic_sync_cancel(subscription); /* so that the next call asks again */
 	return rc;
 }
 

@@ -7,7 +7,7 @@
 
 #define SYNC(at) WEFT_CONTAINER_OF(at, struct topic_sync, link)
 
-enum sync_kind { SYNC_REQUEST, SYNC_CONFIRMED, SYNC_FAILED };
+enum sync_kind { SYNC_REQUEST, SYNC_CONFIRMED, SYNC_FAILED, SYNC_DENIED };
 
 static void request_poll(struct topic_core *core)
 {
@@ -15,13 +15,14 @@ static void request_poll(struct topic_core *core)
 }
 
 /* NULL without memory. */
-static struct topic_sync *sync_new(struct topic_core *core, uint64_t filter)
+static struct topic_sync *sync_new(struct topic_core *core, const char *pattern)
 {
 	struct topic_sync *sync = calloc(1, sizeof *sync);
 
 	if (!sync)
 		return NULL;
-	sync->filter = filter;
+	snprintf(sync->pattern, sizeof sync->pattern, "%s", pattern);
+	sync->filter = weft__topic_loss_filter(pattern);
 	sync->retry_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
 	weft_list_push_back(&core->syncs.requests, &sync->link);
 	request_poll(core);
@@ -38,7 +39,7 @@ static void sync_free(struct topic_sync *sync)
 bool weft__topic_sync_begin(struct topic_core *core, struct topic_subscription *subscription)
 {
 	if (!subscription->sync)
-		subscription->sync = sync_new(core, weft__topic_loss_filter(subscription->pattern));
+		subscription->sync = sync_new(core, subscription->pattern);
 	return subscription->sync != NULL;
 }
 
@@ -63,6 +64,13 @@ bool weft__topic_sync_on_publisher(struct topic_core *core, const char *topic)
 
 /* ---- the peers that a request waits for ---- */
 
+static void clear_targets(struct topic_sync *sync)
+{
+	free(sync->targets);
+	sync->targets = NULL;
+	sync->target_count = 0;
+}
+
 static void remove_target(struct topic_sync *sync, struct topic_sync_target *target)
 {
 	*target = sync->targets[--sync->target_count];
@@ -80,7 +88,7 @@ static struct topic_sync_target *find_target(const struct topic_sync *sync, cons
 /* behind: whom the peer has named, or zeros for the peer itself. The first failure is kept. */
 static void fail(struct topic_sync *sync, const struct topic_peer *peer, struct topic_blocker behind)
 {
-	if (sync->result == TOPIC_SYNC_FAILED)
+	if (sync->result != TOPIC_SYNC_OK)
 		return;
 	sync->result = TOPIC_SYNC_FAILED;
 	sync->blocker = behind;
@@ -90,15 +98,28 @@ static void fail(struct topic_sync *sync, const struct topic_peer *peer, struct 
 		snprintf(sync->blocker.host, sizeof sync->blocker.host, "%s", peer->member);
 }
 
+void weft__topic_sync_add_peer(struct topic_sync *sync, struct topic_peer *peer)
+{
+	sync->targets[sync->target_count++] = (struct topic_sync_target){peer, peer->group->version};
+}
+
+void weft__topic_sync_add_unmet(struct topic_sync *sync, const char *name, bool is_gone)
+{
+	if (sync->result == TOPIC_SYNC_OK)
+		snprintf(sync->blocker.host, sizeof sync->blocker.host, "%s", name);
+	if (is_gone)
+		sync->result = TOPIC_SYNC_FAILED;
+	else
+		sync->state = TOPIC_SYNC_DEFERRED;
+}
+
 static bool is_exempt(const struct topic_sync *sync, const struct topic_sync_target *target)
 {
 	const struct topic_peer *peer = target->peer;
-	const struct topic_transport *transport = peer->transport;
 
-	if (!topic_is_session(peer))
-		return topic_is_expired(peer) || (transport->is_excluded && transport->is_excluded(peer));
-	return !(sync->filter & ~peer->status.unused_topics) && peer->announce.version >= target->version &&
-	       !(transport->has_unread_control && transport->has_unread_control(peer));
+	return topic_is_session(peer) && !(sync->filter & ~peer->status.unused_topics) &&
+	       peer->announce.version >= target->version &&
+	       !(peer->transport->has_unread_control && peer->transport->has_unread_control(peer));
 }
 
 static void ask_targets(struct topic_core *core, struct topic_sync *sync)
@@ -116,7 +137,7 @@ static void ask_targets(struct topic_core *core, struct topic_sync *sync)
 		} else if (!topic_is_away(peer)) {
 			out = topic_frame(core, TOPIC_SYNC, core->session_id + sync->number, target->version);
 			weft__encode_uint(&out, SYNC_REQUEST, 1);
-			weft__encode_uint(&out, sync->filter, 8);
+			weft__encode_text(&out, sync->pattern);
 			(void)peer->transport->send_control(peer, out.buffer, out.len_bytes);
 		}
 	}
@@ -132,7 +153,8 @@ static bool may_start(const struct topic_core *core, const struct topic_sync *sy
 	if (core->is_interest_stale)
 		return false;
 	if (!requester)
-		return !core->is_incomplete && (!core->list.is_saved || topic_find_bridge(core));
+		return !core->is_incomplete &&
+		       (!(core->list.is_saved || core->syncs.needs_bridge) || topic_find_bridge(core));
 	/* Version 1 is empty, and is not sent to hosts. */
 	if (topic_max(requester->interest.version, 1) < sync->requester_version)
 		return false;
@@ -147,13 +169,21 @@ static void start(struct topic_core *core, struct topic_sync *sync)
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		count++;
 	sync->targets = calloc(count, sizeof *sync->targets);
+	sync->target_count = 0;
 	if (!sync->targets)
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->peers) {
 		struct topic_peer *peer = TOPIC_PEER(at);
 
-		if (!sync->requester || weft__topic_forwards(sync->requester->group, peer->group))
-			sync->targets[sync->target_count++] = (struct topic_sync_target){peer, peer->group->version};
+		if ((!sync->requester || weft__topic_forwards(sync->requester->group, peer->group)) &&
+		    !(core->syncs.add_hosts && peer->member))
+			weft__topic_sync_add_peer(sync, peer);
+	}
+	if (core->syncs.add_hosts && sync->requester && !sync->requester->member)
+		core->syncs.add_hosts(core, sync);
+	if (sync->state == TOPIC_SYNC_DEFERRED) {
+		clear_targets(sync);
+		return;
 	}
 	sync->state = TOPIC_SYNC_ASKING;
 	sync->number = ++core->syncs.started;
@@ -182,14 +212,12 @@ static void finish(struct topic_core *core, struct topic_sync *sync)
 	struct weft__encoder out;
 
 	sync->state = TOPIC_SYNC_FINISHED;
-	sync->target_count = 0;
-	free(sync->targets);
-	sync->targets = NULL;
+	clear_targets(sync);
 	weft_list_remove(&sync->link);
 	if (!sync->requester)
 		return;
 	out = topic_frame(core, TOPIC_SYNC, sync->requester_id, 0);
-	weft__encode_uint(&out, sync->result == TOPIC_SYNC_OK ? SYNC_CONFIRMED : SYNC_FAILED, 1);
+	weft__encode_uint(&out, SYNC_CONFIRMED + sync->result, 1);
 	if (sync->result == TOPIC_SYNC_FAILED) {
 		weft__encode_uint(&out, sync->blocker.pid, 4);
 		weft__encode_text(&out, sync->blocker.host);
@@ -202,10 +230,14 @@ static void finish(struct topic_core *core, struct topic_sync *sync)
 /* True: it is to finish. It counts repetitions instead of time, so that a pause of this process is not blamed on a peer. */
 static bool advance(struct topic_core *core, struct topic_sync *sync)
 {
+	if (sync->result == TOPIC_SYNC_DENIED)
+		return true;
 	if (core->now_ns >= sync->retry_ns) {
 		sync->retry_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
 		sync->waited_ns += TOPIC_HEARTBEAT_NS;
 		ask_targets(core, sync);
+		if (sync->state == TOPIC_SYNC_DEFERRED)
+			sync->state = TOPIC_SYNC_QUEUED;
 	}
 	if (sync->state == TOPIC_SYNC_QUEUED && may_start(core, sync))
 		start(core, sync);
@@ -261,7 +293,7 @@ void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *
 /* ---- frames ---- */
 
 static void receive_request(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t version,
-			    uint64_t filter)
+			    const char *pattern)
 {
 	unsigned int count = 0;
 	struct topic_sync *sync;
@@ -271,17 +303,18 @@ static void receive_request(struct topic_core *core, struct topic_peer *peer, ui
 			return;
 		count += SYNC(at)->requester != NULL;
 	}
-	sync = count < TOPIC_SYNC_PEERS_MAX ? sync_new(core, filter) : NULL;
+	sync = count < TOPIC_SYNC_PEERS_MAX ? sync_new(core, pattern) : NULL;
 	if (!sync)
 		return;
 	sync->requester = peer;
 	sync->requester_id = id;
 	sync->requester_version = version;
+	if (!weft__topic_may_subscribe(core, peer, pattern))
+		sync->result = TOPIC_SYNC_DENIED;
 }
 
-/* blocker: NULL if the peer has confirmed. */
-static void receive_reply(struct topic_core *core, const struct topic_peer *peer, uint64_t id,
-			  const struct topic_blocker *blocker)
+static void receive_reply(struct topic_core *core, const struct topic_peer *peer, uint64_t id, enum sync_kind kind,
+			  struct topic_blocker blocker)
 {
 	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
 		struct topic_sync *sync = SYNC(at);
@@ -290,10 +323,12 @@ static void receive_reply(struct topic_core *core, const struct topic_peer *peer
 
 		if (!target)
 			continue;
-		if (blocker)
-			fail(sync, peer, *blocker);
+		if (kind == SYNC_DENIED && topic_is_bridge(peer))
+			sync->result = TOPIC_SYNC_DENIED;
+		else if (kind != SYNC_CONFIRMED)
+			fail(sync, peer, blocker);
 		remove_target(sync, target);
-		if (!sync->target_count)
+		if (!sync->target_count || sync->result == TOPIC_SYNC_DENIED)
 			request_poll(core);
 	}
 }
@@ -301,18 +336,24 @@ static void receive_reply(struct topic_core *core, const struct topic_peer *peer
 bool weft__topic_sync_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t version,
 			      struct weft__decoder *in)
 {
-	uint64_t kind = weft__decode_uint(in, 1), filter = kind == SYNC_REQUEST ? weft__decode_uint(in, 8) : 0;
+	uint64_t kind = weft__decode_uint(in, 1);
+	char pattern[WEFT_TOPIC_NAME_MAX + 1] = "";
 	struct topic_blocker blocker = {0};
 
-	if (kind == SYNC_FAILED) {
+	if (kind == SYNC_REQUEST) {
+		size_t len = weft__decode_uint(in, 1);
+		const void *bytes = weft__decode_bytes(in, len); /* it need not be ASCII */
+
+		in->failed = in->failed || !weft__topic_is_valid(memcpy(pattern, bytes, len), true);
+	} else if (kind == SYNC_FAILED) {
 		blocker.pid = (uint32_t)weft__decode_uint(in, 4);
 		weft__decode_text(in, blocker.host, sizeof blocker.host);
 	}
-	if (in->failed || kind > SYNC_FAILED || core->data_worker)
+	if (in->failed || kind > SYNC_DENIED || core->data_worker)
 		return false;
 	if (kind == SYNC_REQUEST)
-		receive_request(core, peer, id, version, filter);
+		receive_request(core, peer, id, version, pattern);
 	else
-		receive_reply(core, peer, id, kind == SYNC_FAILED ? &blocker : NULL);
+		receive_reply(core, peer, id, (enum sync_kind)kind, blocker);
 	return true;
 }

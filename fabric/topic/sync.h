@@ -19,11 +19,13 @@
 
 struct topic_sync {
 	struct weft_list link; /* in the core's list until it has finished */
-	enum { TOPIC_SYNC_QUEUED, TOPIC_SYNC_ASKING, TOPIC_SYNC_FINISHED } state;
-	enum { TOPIC_SYNC_OK, TOPIC_SYNC_FAILED } result;
+	/* A deferred one waits for a host that the bridge has not met, and is queued again at retry_ns. */
+	enum { TOPIC_SYNC_QUEUED, TOPIC_SYNC_DEFERRED, TOPIC_SYNC_ASKING, TOPIC_SYNC_FINISHED } state;
+	enum { TOPIC_SYNC_OK, TOPIC_SYNC_FAILED, TOPIC_SYNC_DENIED } result; /* as in a reply, less one */
 	struct topic_blocker blocker; /* who has failed it. Without a process id, the host's weftd */
 	struct topic_peer *requester; /* NULL: it belongs to a subscription */
 	uint64_t requester_id, requester_version;
+	char pattern[WEFT_TOPIC_NAME_MAX + 1];
 	uint64_t filter; /* of the pattern: see loss.h */
 	uint64_t number, retry_ns, waited_ns;
 	unsigned int target_count;
@@ -41,6 +43,9 @@ bool weft__topic_sync_receive(struct topic_core *core, struct topic_peer *peer, 
 			      struct weft__decoder *in);
 /* After the interest is announced. Returns how many requests have finished. */
 unsigned int weft__topic_sync_poll(struct topic_core *core);
+/* Both for add_hosts in topic_syncs. */
+void weft__topic_sync_add_peer(struct topic_sync *sync, struct topic_peer *peer);
+void weft__topic_sync_add_unmet(struct topic_sync *sync, const char *name, bool is_gone);
 /* A peer is replaced by another, or with to NULL, is removed. */
 void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *from, struct topic_peer *to);
 /* Before a publisher opens. True: the session's filter has grown, and its status is due. */

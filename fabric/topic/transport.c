@@ -189,13 +189,35 @@ static int send_loan(const struct topic_route *route, uint64_t id, uint64_t word
 	return sender_for(route, &sender) ?: weft__topic_lend(sender, 0, 0, id, word, loan);
 }
 
-/* A sync request is repeated, so like data it must leave room in a stopped session's socket. */
+/* The kernel doubles the size that is set, so this makes room in a full socket. */
+static int send_beyond_limit(struct connection *connection, const void *frame, size_t len_bytes)
+{
+	int fd = connection->socket_fd, size_bytes, rc;
+	socklen_t len = sizeof size_bytes;
+
+	if (getsockopt(fd, SOL_SOCKET, SO_SNDBUF, &size_bytes, &len) < 0 ||
+	    setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &size_bytes, len) < 0)
+		return -WEFT_EAGAIN;
+	rc = send_control(&connection->peer, frame, len_bytes);
+	(void)setsockopt(fd, SOL_SOCKET, SO_SNDBUF, &(int){size_bytes / 2}, len);
+	return rc;
+}
+
+/*
+ * A sync request is repeated, so like data it must leave room in a stopped session's socket. A new filter (sync.h) must not wait
+ * for room, and a session sends at most TOPIC_FILTER_BITS of them.
+ */
 static int send_control_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
-	if (type_of(frame) == TOPIC_SYNC &&
-	    weft__topic_socket_is_half_full(WEFT_CONTAINER_OF(peer, struct connection, peer)))
+	struct connection *connection = WEFT_CONTAINER_OF(peer, struct connection, peer);
+	int rc;
+
+	if (type_of(frame) == TOPIC_SYNC && weft__topic_socket_is_half_full(connection))
 		return -WEFT_EAGAIN;
-	return send_control(peer, frame, len_bytes);
+	rc = send_control(peer, frame, len_bytes);
+	if (rc < 0 && type_of(frame) == TOPIC_STATUS && connection->endpoint->core.syncs.is_filter_due)
+		rc = send_beyond_limit(connection, frame, len_bytes);
+	return rc;
 }
 
 /* The session may send on either of two connections. */

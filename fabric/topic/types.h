@@ -107,9 +107,8 @@ struct topic_transport {
 	topic_send_fn *broadcast;
 	/* Whether a host notices the loss of any broadcast, and so may be told of interest by one. NULL in other zones. */
 	bool (*takes_broadcast_interest)(struct topic_peer *peer);
-	/* For sync.h; either may be NULL. Whether a session's frames wait in its socket, and whether a host is shut out. */
+	/* Whether a session's frames wait in its socket. May be NULL. */
 	bool (*has_unread_control)(const struct topic_peer *peer);
-	bool (*is_excluded)(const struct topic_peer *peer);
 	/* Its grace time has passed. It may remove and free the peer. May be NULL. */
 	void (*on_gone)(struct topic_peer *peer);
 };
@@ -428,7 +427,11 @@ struct topic_syncs { /* sync.c */
 	struct weft_list requests;
 	uint64_t topics;                     /* the filter of those that this session has had a publisher for */
 	uint64_t started, reached_by_shards; /* the numbers of requests */
+	bool needs_bridge;                   /* the session has found one, or has warned that it lacks one */
+	bool is_filter_due;                  /* the statuses that are being sent have a new one */
 	void (*on_start)(struct topic_core *core, uint64_t number); /* of a bridge with shards; else NULL */
+	/* Of a bridge: adds the hosts that must confirm a request. NULL: those among its peers. */
+	void (*add_hosts)(struct topic_core *core, struct topic_sync *sync);
 };
 
 struct topic_core {

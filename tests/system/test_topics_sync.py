@@ -2,10 +2,12 @@
 """Waiting until a subscription has taken effect."""
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 
-from harness import BUILD
+from harness import BUILD, eventually
+from repair_helpers import weft
 from topic_helpers import publish, subscribe
 
 ENV = {"PYTHONPATH": str(BUILD / "apps/bindings/python")}
@@ -27,12 +29,39 @@ REQUEST = """
 import weft
 with weft.Node() as node, open("requests", "w") as requests:
     for number in range(100):
-        topic = "feed.kept" if number % 2 else f"reply{number}"
+        topic = "feed.kept" if number % 2 else f"réponse{number}"
         with node.subscribe(topic) as inbox:
             inbox.sync(timeout=30)
             print(topic, file=requests, flush=True)
             reply = inbox.receive(timeout=30)
             assert reply.data == b"reply", (number, reply)
+"""
+SYNC_ON_INPUT = """
+import sys, weft
+with weft.Node() as node, node.subscribe("t") as first:
+    first.sync()
+    print("ready", flush=True)
+    for number, _ in enumerate(sys.stdin):
+        with node.subscribe("t") as subscriber:
+            print(number, "waiting", flush=True)
+            try:
+                subscriber.sync()
+                print(number, "confirmed", flush=True)
+            except weft.Error as error:
+                print(number, "failed", error, flush=True)
+"""
+# The subscriptions fill the socket to a stopped weftd.
+FILL_AND_PUBLISH = """
+import os, signal, sys, weft
+with weft.Node() as node, node.subscribe("first") as first:
+    first.sync()
+    print("ready", flush=True)
+    input()
+    for number in range(2000):
+        node.subscribe(f"filler.{number}").close()
+    with node.publisher("feed.a"):
+        print("opened", flush=True)
+        os.kill(os.getpid(), signal.SIGSTOP)
 """
 
 
@@ -95,6 +124,56 @@ def test_it_fails_while_a_weftd_is_away(cluster):
     cluster.await_ready()
     for host in first, second:
         assert "subscribed to t" in host.run(*SYNC, "--count", 0, "t").stderr
+
+
+def prompt(process):
+    process.popen.stdin.write(b"\n")
+    process.popen.stdin.flush()
+
+
+@pytest.mark.virtual
+def test_a_session_that_has_lost_its_weftd_waits_for_the_next(cluster):
+    _, host = cluster.up(2, voters=1)
+    client = host.start("/usr/bin/python3", "-c", SYNC_ON_INPUT, env=ENV, stdin=subprocess.PIPE)
+    client.expect("ready")
+    cluster.kill(host)
+    prompt(client)
+    client.expect("0 waiting")
+    cluster.start(host)
+    client.expect("0 confirmed")
+    cluster.kill(host)
+    prompt(client)
+    client.expect("weftd on this host has not confirmed")
+
+
+@pytest.mark.virtual
+def test_an_absent_host_fails_it_across_a_restart_until_it_is_removed(cluster):
+    first, second = cluster.up(2, voters=1)
+    cluster.kill(second)
+    cluster.restart(first)
+    eventually(lambda: f"weftd on {second.name} has not confirmed" in failure(first, "t"))
+    weft(first, "leave", second.name)
+    eventually(lambda: first.run(*SYNC, "--count", 0, "t", check=False).returncode == 0)
+
+
+@pytest.mark.virtual
+def test_a_publisher_counts_although_it_opened_while_the_socket_to_weftd_was_full(cluster):
+    first, second = cluster.up(2, "--grace", "10s", voters=1)
+    program = second.start("/usr/bin/python3", "-c", FILL_AND_PUBLISH, env=ENV, stdin=subprocess.PIPE)
+    program.expect("ready")
+    second.member.popen.send_signal(signal.SIGSTOP)
+    prompt(program)
+    program.expect("opened")
+    eventually(lambda: ") T " in Path(f"/proc/{program.popen.pid}/stat").read_text())
+    second.member.popen.send_signal(signal.SIGCONT)
+    cluster.await_ready()
+    first.run(*SYNC, "--count", 0, "unrelated")
+    assert f"process {program.popen.pid} on {second.name}" in failure(first, "--count", 0, "feed.a")
+
+
+@pytest.mark.virtual
+def test_it_fails_if_the_named_member_does_not_run(network):
+    assert "weftd on this host has not confirmed" in failure(network.host(), "--member", "absent", "--count", 0, "t")
 
 
 def test_it_needs_no_weftd_on_a_single_host_and_takes_no_replay(network):

@@ -161,6 +161,7 @@ topics() ->
     {ok, Latest} = weft:subscribe("news.>", #{policy => latest, active => 0}),
     ok = weft:sync(All, infinity),
     {ok, Publisher} = weft:open_publisher("news.today"),
+    ?assertMatch({error, {eclosed, _}}, weft:sync(Publisher, 0)),
     until(fun() -> weft:subscribers(Publisher) =:= 2 end),
     Messages = [binary:copy(<<N>>, N * 1000) || N <- lists:seq(1, 10)],
     [ok = weft:publish(Publisher, Message) || Message <- Messages],

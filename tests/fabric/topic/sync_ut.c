@@ -89,7 +89,7 @@ static void it_outlasts_an_outage_within_the_grace_time(void)
 	}
 }
 
-static void a_dead_host_fails_it_until_the_host_expires(void)
+static void a_dead_host_fails_it(void)
 {
 	open_cluster(3, 0);
 	sim_kill(1);
@@ -101,8 +101,36 @@ static void a_dead_host_fails_it_until_the_host_expires(void)
 	run_for(2 * TOPIC_GRACE_NS);
 	begin();
 	CU_ASSERT(fails_within(SHORT_NS));
-	run_for(660000 * SIM_MS);
+	close_cluster();
+}
+
+static enum { UNMET_UNREACHABLE, UNMET_GONE, UNMET_REMOVED } unmet;
+
+static void add_hosts(struct topic_core *core, struct topic_sync *sync)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (TOPIC_PEER(at)->member)
+			weft__topic_sync_add_peer(sync, TOPIC_PEER(at));
+	if (unmet != UNMET_REMOVED)
+		weft__topic_sync_add_unmet(sync, "unmet", unmet == UNMET_GONE);
+}
+
+static void a_host_of_the_roster_counts_although_weftd_has_not_met_it(void)
+{
+	open_cluster(3, 0);
+	sim.hosts[0].bridge->core.syncs.add_hosts = add_hosts;
+	subscribe();
+	for (int is_gone = 0; is_gone <= 1; is_gone++) {
+		unmet = is_gone ? UNMET_GONE : UNMET_UNREACHABLE;
+		begin();
+		CU_ASSERT_EQUAL(finishes_within(SHORT_NS), is_gone);
+		CU_ASSERT(fails_within(LIMIT_NS));
+		CU_ASSERT_STRING_EQUAL(inbox.sync->blocker.host, "unmet");
+	}
+	unmet = UNMET_UNREACHABLE;
 	begin();
+	run_for(SHORT_NS);
+	unmet = UNMET_REMOVED;
 	CU_ASSERT(succeeds_within(SHORT_NS));
 	close_cluster();
 }
@@ -242,7 +270,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(it_waits_for_the_interest_on_each_hop),
 		SUITE_CASE(it_outlasts_an_outage_within_the_grace_time),
-		SUITE_CASE(a_dead_host_fails_it_until_the_host_expires),
+		SUITE_CASE(a_dead_host_fails_it),
+		SUITE_CASE(a_host_of_the_roster_counts_although_weftd_has_not_met_it),
 		SUITE_CASE(it_fails_without_its_own_weftd),
 		SUITE_CASE(a_weftd_that_may_not_know_all_publishers_fails_it),
 		SUITE_CASE(it_waits_for_the_shards),

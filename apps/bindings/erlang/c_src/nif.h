@@ -247,6 +247,7 @@ void nif_blob_free(ErlNifEnv *env, void *object);
 	X(open_publisher, 5, NIF_DIRTY)    \
 	X(subscribe, 7, NIF_DIRTY)         \
 	X(ack, 1, NIF_DIRTY)               \
+	X(sync, 2, NIF_DIRTY)              \
 	X(flush, 2, NIF_DIRTY)             \
 	X(replay, 8, NIF_DIRTY)            \
 	X(cursor, 1, NIF_DIRTY)            \

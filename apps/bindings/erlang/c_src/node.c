@@ -319,33 +319,28 @@ NIF(poll)
 	return enif_make_tuple2(env, outcome, events);
 }
 
-/*
- * flush(Node, Publisher | Subscriber | undefined) -> {Result, Events}. For a subscriber it is a sync. It does not wait, but may poll
- * the worker: only the server calls it.
- */
+/* flush(Node, Publisher | undefined) -> {Result, Events}. It does not wait, but may poll the worker: only the server calls it. */
 NIF(flush)
 {
-	struct nif_handle *handle = NULL;
+	struct nif_handle *publisher = NULL;
 	ERL_NIF_TERM result, events;
 	struct nif_node *node;
 	int rc;
 
 	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) ||
 	    !(enif_is_identical(argv[1], ATOM(undefined)) ||
-	      enif_get_resource(env, argv[1], nif_handle_type, (void **)&handle)))
+	      enif_get_resource(env, argv[1], nif_handle_type, (void **)&publisher)))
 		return enif_make_badarg(env);
 	rc = nif_enter(node);
 	if (rc)
 		return enif_make_tuple2(env, nif_status(env, rc), enif_make_list(env, 0));
 	nif_begin_events(node, env);
-	if (!handle)
+	if (!publisher)
 		rc = weft_flush(node->worker, 0, NULL, 0);
-	else if (handle->kind == NIF_PUBLISHER)
-		rc = weft_publisher_flush(handle->publisher, 0);
-	else if (handle->kind == NIF_SUBSCRIBER) /* a replay's recorder has whatever is published meanwhile */
-		rc = handle->subscriber ? weft_subscriber_sync(handle->subscriber, 0) : 0;
+	else if (publisher->kind == NIF_PUBLISHER)
+		rc = weft_publisher_flush(publisher->publisher, 0);
 	else
-		rc = weft_set_error_static(WEFT_ECLOSED, "this is not an open publisher or subscriber");
+		rc = weft_set_error_static(WEFT_ECLOSED, "this is not an open publisher");
 	result = nif_status(env, rc);
 	events = nif_end_events(node);
 	nif_leave(env, node);

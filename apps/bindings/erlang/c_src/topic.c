@@ -191,6 +191,31 @@ NIF(awaits_recorders)
 	return enif_make_atom(env, awaits ? "true" : "false");
 }
 
+/* sync(Node, Subscriber) -> {Result, Events}. It does not wait, but may poll the worker: only the server calls it. */
+NIF(sync)
+{
+	ERL_NIF_TERM result, events;
+	struct nif_handle *handle;
+	struct nif_node *node;
+	int rc;
+
+	if (!enif_get_resource(env, argv[0], nif_node_type, (void **)&node) ||
+	    !enif_get_resource(env, argv[1], nif_handle_type, (void **)&handle))
+		return enif_make_badarg(env);
+	rc = nif_enter(node);
+	if (rc)
+		return enif_make_tuple2(env, nif_status(env, rc), enif_make_list(env, 0));
+	nif_begin_events(node, env);
+	if (handle->node != node || handle->kind != NIF_SUBSCRIBER)
+		rc = weft_set_error_static(WEFT_ECLOSED, "this is not an open subscriber");
+	else if (!handle->replay) /* a replay's recorder has whatever is published meanwhile */
+		rc = weft_subscriber_sync(handle->subscriber, 0);
+	result = nif_status(env, rc);
+	events = nif_end_events(node);
+	nif_leave(env, node);
+	return enif_make_tuple2(env, result, events);
+}
+
 NIF(ack)
 {
 	struct nif_handle *handle;

@@ -183,7 +183,7 @@ subscribe(Pattern, Options) ->
 
 %% @doc Waits until the subscription has taken effect at every publisher.
 -spec sync(subscriber(), timeout()) -> ok | error().
-sync(Subscriber, Timeout) when is_reference(Subscriber) -> weft_node:flush(Subscriber, Timeout).
+sync(Subscriber, Timeout) when is_reference(Subscriber) -> weft_node:sync(Subscriber, Timeout).
 
 %% @doc With `manual_ack': acknowledges all that has been sent to the owner.
 -spec ack(subscriber()) -> ok | error().

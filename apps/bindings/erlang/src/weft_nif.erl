@@ -4,7 +4,7 @@
 
 -export([load/0, open_node/6, mark_stopping/1, close_node/1, set_peer/3, poll/2, set_active/2, close/1, open_channel/6,
          open_sender/3, send/3, open_port/2, open_stream/2, open_publisher/5, subscribe/7, subscribers/1, cache_open/3,
-         cache_put/5, awaits_recorders/1,
+         cache_put/5, awaits_recorders/1, sync/2,
          cache_get/3, cancel_send/1, set_peer_timeout/2, abort_peer/1, hold_listener/2, ack/1, flush/2, replay/8, cursor/1,
          request/3, reply/2, time_left/1, start_call/1, open_poll_port/1, prepare_poll_port/1, port_events/1, deliver/1]).
 -export_type([event/0, text/0]).
@@ -125,6 +125,9 @@ open_publisher(_Node, _Topic, _HighPriority, _BlockLimitNs, _History) -> ?NIF.
 
 -spec flush(reference(), reference() | undefined) -> {ok | weft:error(), [event()]}.
 flush(_Node, _Publisher) -> ?NIF.
+
+-spec sync(reference(), reference()) -> {ok | weft:error(), [event()]}.
+sync(_Node, _Subscriber) -> ?NIF.
 
 -spec subscribe(reference(), binary(), 0..2, non_neg_integer(), pos_integer(), 0 | 1, 0 | 1) -> result(reference()).
 subscribe(_Node, _Pattern, _Policy, _History, _Depth, _ManualAck, _Required) -> ?NIF.

@@ -6,7 +6,7 @@
 -behaviour(gen_server).
 
 -export([start/1, stop/0, stop_or_linger/1, call/1, call_running/1, call_running/2]).
--export([close/1, flush/2, send/4, wait/3, locate/1, locate_cached/1]).
+-export([close/1, flush/2, sync/2, send/4, wait/3, locate/1, locate_cached/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, handle_continue/2, terminate/2]).
 
 -include("weft_dist.hrl").
@@ -84,14 +84,19 @@ close(Handle) ->
     end.
 
 -spec flush(reference() | undefined, timeout()) -> ok | weft:error().
-flush(Publisher, infinity) -> flush_until(Publisher, infinity);
-flush(Publisher, Timeout) when is_integer(Timeout), Timeout >= 0 -> flush_until(Publisher, now_us() + 1000 * Timeout).
+flush(Publisher, Timeout) -> repeat({flush, Publisher}, Timeout).
 
-flush_until(Publisher, Deadline) ->
-    case call_running({flush, Publisher}) of
+-spec sync(reference(), timeout()) -> ok | weft:error().
+sync(Subscriber, Timeout) -> repeat({sync, Subscriber}, Timeout).
+
+repeat(Request, infinity) -> repeat_until(Request, infinity);
+repeat(Request, Timeout) when is_integer(Timeout), Timeout >= 0 -> repeat_until(Request, now_us() + 1000 * Timeout).
+
+repeat_until(Request, Deadline) ->
+    case call_running(Request) of
         {error, {etimedout, _}} = Error ->
             case now_us() < Deadline of
-                true -> timer:sleep(?RETRY_MS), flush_until(Publisher, Deadline);
+                true -> timer:sleep(?RETRY_MS), repeat_until(Request, Deadline);
                 false -> Error
             end;
         Result ->
@@ -262,6 +267,9 @@ request({open, Open}, Caller, #state{node = Node} = State) ->
     end;
 request({flush, Publisher}, _, State) ->
     {Result, Events} = weft_nif:flush(State#state.node, Publisher),
+    {Result, lists:foldl(fun event/2, State, Events)};
+request({sync, Subscriber}, _, State) ->
+    {Result, Events} = weft_nif:sync(State#state.node, Subscriber),
     {Result, lists:foldl(fun event/2, State, Events)};
 request({set_peer, Name, Addresses}, _, #state{node = Node, known_peers = Known} = State) ->
     case weft_nif:set_peer(Node, Name, Addresses) of
