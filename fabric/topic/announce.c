@@ -5,6 +5,7 @@
  */
 #include "topic/barrier.h"
 #include "topic/loss.h"
+#include "topic/sync.h"
 
 #include <weft/hash.h>
 
@@ -322,8 +323,7 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 				  8);
 	if (flags & TOPIC_STATUS_RECORDINGS)
 		weft__topic_recordings_encode(core, &out);
-	if (!core->is_bridge)
-		weft__encode_uint(&out, core->syncs.topics, 8);
+	weft__topic_sync_encode_status(core, peer, &out);
 	weft__topic_outage_encode(core, peer, &out);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;

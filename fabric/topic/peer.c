@@ -206,6 +206,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 		peer->status.flags = 0;
 		peer->status.version = 0;
 		weft__topic_interests_inherit(peer);
+		weft__topic_sync_on_move(core, peer, peer);
 	}
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
@@ -291,8 +292,7 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 		weft__topic_confirmation_update(core, has_recordings &&
 							      !(flags & (TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE)));
 	}
-	if (topic_is_session(peer) && in->left_bytes >= 8)
-		peer->status.unused_topics = ~weft__decode_uint(in, 8);
+	weft__topic_sync_on_status(core, peer, *in);
 	weft__topic_outage_receive(core, peer, *in);
 	if (flags & TOPIC_STATUS_QUERY)
 		topic_request(core, peer, TOPIC_DUE_STATUS);

@@ -5,9 +5,10 @@
 
 #include <stdio.h>
 
+#define FAILURE_NS UINT64_C(1000000000) /* after which a failure may be out of date */
 #define SYNC(at) WEFT_CONTAINER_OF(at, struct topic_sync, link)
 
-enum sync_kind { SYNC_REQUEST, SYNC_CONFIRMED, SYNC_FAILED, SYNC_DENIED };
+enum sync_kind { SYNC_REQUEST, SYNC_CONFIRMED, SYNC_FAILED, SYNC_DENIED, SYNC_BUSY };
 
 static void request_poll(struct topic_core *core)
 {
@@ -38,6 +39,11 @@ static void sync_free(struct topic_sync *sync)
 
 bool weft__topic_sync_begin(struct topic_core *core, struct topic_subscription *subscription)
 {
+	const struct topic_sync *sync = subscription->sync;
+
+	if (sync && sync->state == TOPIC_SYNC_FINISHED && sync->result != TOPIC_SYNC_OK &&
+	    core->now_ns - sync->finished_ns > FAILURE_NS)
+		weft__topic_sync_cancel(subscription);
 	if (!subscription->sync)
 		subscription->sync = sync_new(core, subscription->pattern);
 	return subscription->sync != NULL;
@@ -60,6 +66,30 @@ bool weft__topic_sync_on_publisher(struct topic_core *core, const char *topic)
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		topic_request(core, TOPIC_PEER(at), TOPIC_DUE_STATUS);
 	return true;
+}
+
+void weft__topic_sync_encode_status(const struct topic_core *core, const struct topic_peer *peer,
+				    struct weft__encoder *out)
+{
+	if (core->is_bridge)
+		return;
+	weft__encode_uint(out, core->syncs.topics, 8);
+	weft__encode_uint(out, peer->interest.version, 8);
+}
+
+void weft__topic_sync_on_status(struct topic_core *core, struct topic_peer *peer, struct weft__decoder in)
+{
+	uint64_t topics = weft__decode_uint(&in, 8), version = weft__decode_uint(&in, 8);
+	uint64_t missed = topics & peer->sync.missed_patterns;
+
+	if (in.failed || !topic_is_session(peer))
+		return;
+	peer->sync.unused_topics = ~topics;
+	peer->sync.missed_patterns &= ~missed;
+	if (version >= peer->sync.missed_version)
+		peer->sync.missed_patterns = 0;
+	else if (missed)
+		weft__topic_loss_report(core, peer, 0, missed);
 }
 
 /* ---- the peers that a request waits for ---- */
@@ -100,7 +130,7 @@ static void fail(struct topic_sync *sync, const struct topic_peer *peer, struct 
 
 void weft__topic_sync_add_peer(struct topic_sync *sync, struct topic_peer *peer)
 {
-	sync->targets[sync->target_count++] = (struct topic_sync_target){peer, peer->group->version};
+	sync->targets[sync->target_count++] = (struct topic_sync_target){.peer = peer, .version = peer->group->version};
 }
 
 void weft__topic_sync_add_unmet(struct topic_sync *sync, const char *name, bool is_gone)
@@ -113,12 +143,9 @@ void weft__topic_sync_add_unmet(struct topic_sync *sync, const char *name, bool 
 		sync->state = TOPIC_SYNC_DEFERRED;
 }
 
-static bool is_exempt(const struct topic_sync *sync, const struct topic_sync_target *target)
+static bool is_exempt(const struct topic_sync *sync, const struct topic_peer *peer)
 {
-	const struct topic_peer *peer = target->peer;
-
-	return topic_is_session(peer) && !(sync->filter & ~peer->status.unused_topics) &&
-	       peer->announce.version >= target->version &&
+	return topic_is_session(peer) && !(sync->filter & ~peer->sync.unused_topics) &&
 	       !(peer->transport->has_unread_control && peer->transport->has_unread_control(peer));
 }
 
@@ -129,16 +156,20 @@ static void ask_targets(struct topic_core *core, struct topic_sync *sync)
 		struct topic_peer *peer = target->peer;
 		struct weft__encoder out;
 
-		if (is_exempt(sync, target)) {
+		if (is_exempt(sync, peer)) {
+			if (peer->announce.version < target->version) {
+				peer->sync.missed_patterns |= sync->filter;
+				peer->sync.missed_version = topic_max(peer->sync.missed_version, target->version);
+			}
 			remove_target(sync, target);
 		} else if (topic_is_gone(peer)) {
 			fail(sync, peer, (struct topic_blocker){0});
 			remove_target(sync, target);
-		} else if (!topic_is_away(peer)) {
+		} else if (!topic_is_away(peer) && (!target->is_sent || peer->member)) {
 			out = topic_frame(core, TOPIC_SYNC, core->session_id + sync->number, target->version);
 			weft__encode_uint(&out, SYNC_REQUEST, 1);
 			weft__encode_text(&out, sync->pattern);
-			(void)peer->transport->send_control(peer, out.buffer, out.len_bytes);
+			target->is_sent = peer->transport->send_control(peer, out.buffer, out.len_bytes) == 0;
 		}
 	}
 }
@@ -207,31 +238,41 @@ static uint64_t timeout_of(const struct topic_core *core, const struct topic_syn
 	return topic_after(bridge ? bridge->liveness.grace_ns : core->grace_ns, 2 * TOPIC_SYNC_MARGIN_NS);
 }
 
-static void finish(struct topic_core *core, struct topic_sync *sync)
+/* False: the transport took nothing. */
+static bool reply(struct topic_core *core, struct topic_peer *peer, uint64_t id, enum sync_kind kind,
+		  const struct topic_blocker *blocker)
 {
-	struct weft__encoder out;
+	struct weft__encoder out = topic_frame(core, TOPIC_SYNC, id, 0);
 
-	sync->state = TOPIC_SYNC_FINISHED;
-	clear_targets(sync);
-	weft_list_remove(&sync->link);
-	if (!sync->requester)
-		return;
-	out = topic_frame(core, TOPIC_SYNC, sync->requester_id, 0);
-	weft__encode_uint(&out, SYNC_CONFIRMED + sync->result, 1);
-	if (sync->result == TOPIC_SYNC_FAILED) {
-		weft__encode_uint(&out, sync->blocker.pid, 4);
-		weft__encode_text(&out, sync->blocker.host);
+	weft__encode_uint(&out, kind, 1);
+	if (kind == SYNC_FAILED) {
+		weft__encode_uint(&out, blocker->pid, 4);
+		weft__encode_text(&out, blocker->host);
 	}
-	if (!topic_is_away(sync->requester))
-		(void)sync->requester->transport->send_control(sync->requester, out.buffer, out.len_bytes);
-	sync_free(sync);
+	return topic_is_away(peer) || peer->transport->send_control(peer, out.buffer, out.len_bytes) == 0;
 }
 
-/* True: it is to finish. It counts repetitions instead of time, so that a pause of this process is not blamed on a peer. */
+/* False: its reply has to wait for room. */
+static bool finish(struct topic_core *core, struct topic_sync *sync)
+{
+	if (sync->requester) {
+		if (!reply(core, sync->requester, sync->requester_id, (enum sync_kind)(SYNC_CONFIRMED + sync->result),
+			   &sync->blocker) &&
+		    sync->waited_ns <= timeout_of(core, sync))
+			return false;
+		sync_free(sync);
+		return true;
+	}
+	sync->state = TOPIC_SYNC_FINISHED;
+	sync->finished_ns = core->now_ns;
+	clear_targets(sync);
+	weft_list_remove(&sync->link);
+	return true;
+}
+
+/* True: it is to finish. It counts heartbeats instead of time, so that a pause of this process is not blamed on a peer. */
 static bool advance(struct topic_core *core, struct topic_sync *sync)
 {
-	if (sync->result == TOPIC_SYNC_DENIED)
-		return true;
 	if (core->now_ns >= sync->retry_ns) {
 		sync->retry_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
 		sync->waited_ns += TOPIC_HEARTBEAT_NS;
@@ -239,6 +280,8 @@ static bool advance(struct topic_core *core, struct topic_sync *sync)
 		if (sync->state == TOPIC_SYNC_DEFERRED)
 			sync->state = TOPIC_SYNC_QUEUED;
 	}
+	if (sync->result == TOPIC_SYNC_DENIED)
+		return true;
 	if (sync->state == TOPIC_SYNC_QUEUED && may_start(core, sync))
 		start(core, sync);
 	if (is_answered(core, sync))
@@ -260,8 +303,7 @@ unsigned int weft__topic_sync_poll(struct topic_core *core)
 
 		if (!sync->requester && own == TOPIC_SYNC_OWN_MAX)
 			continue;
-		if (advance(core, sync)) {
-			finish(core, sync);
+		if (advance(core, sync) && finish(core, sync)) {
 			finished++;
 			continue;
 		}
@@ -281,6 +323,7 @@ void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *
 			sync_free(sync);
 		} else if (target && to) {
 			target->peer = to;
+			target->is_sent = false;
 		} else if (target) {
 			if (topic_is_bridge(from)) /* the publishers behind it outlive it */
 				fail(sync, from, (struct topic_blocker){0});
@@ -304,8 +347,10 @@ static void receive_request(struct topic_core *core, struct topic_peer *peer, ui
 		count += SYNC(at)->requester != NULL;
 	}
 	sync = count < TOPIC_SYNC_PEERS_MAX ? sync_new(core, pattern) : NULL;
-	if (!sync)
+	if (!sync) {
+		(void)reply(core, peer, id, SYNC_BUSY, NULL);
 		return;
+	}
 	sync->requester = peer;
 	sync->requester_id = id;
 	sync->requester_version = version;
@@ -323,6 +368,10 @@ static void receive_reply(struct topic_core *core, const struct topic_peer *peer
 
 		if (!target)
 			continue;
+		if (kind == SYNC_BUSY) {
+			target->is_sent = false;
+			continue;
+		}
 		if (kind == SYNC_DENIED && topic_is_bridge(peer))
 			sync->result = TOPIC_SYNC_DENIED;
 		else if (kind != SYNC_CONFIRMED)
@@ -349,7 +398,7 @@ bool weft__topic_sync_receive(struct topic_core *core, struct topic_peer *peer, 
 		blocker.pid = (uint32_t)weft__decode_uint(in, 4);
 		weft__decode_text(in, blocker.host, sizeof blocker.host);
 	}
-	if (in->failed || kind > SYNC_DENIED || core->data_worker)
+	if (in->failed || kind > SYNC_BUSY || core->data_worker)
 		return false;
 	if (kind == SYNC_REQUEST)
 		receive_request(core, peer, id, version, pattern);

@@ -204,7 +204,7 @@ static int send_beyond_limit(struct connection *connection, const void *frame, s
 }
 
 /*
- * A sync request is repeated, so like data it must leave room in a stopped session's socket. A new filter (sync.h) must not wait
+ * Like data, sync frames must leave room in a stopped session's socket. A new filter (sync.h) must not wait
  * for room, and a session sends at most TOPIC_FILTER_BITS of them.
  */
 static int send_control_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)

@@ -63,6 +63,13 @@ with weft.Node() as node, node.subscribe("first") as first:
         print("opened", flush=True)
         os.kill(os.getpid(), signal.SIGSTOP)
 """
+CHURN = """
+import weft
+with weft.Node() as node:
+    for number in range(500):
+        with node.subscribe(f"inbox.{number}") as inbox:
+            inbox.sync()
+"""
 
 
 @pytest.mark.parametrize("layout", [
@@ -99,6 +106,7 @@ def test_a_stopped_program_fails_it_only_if_it_may_publish_the_topic(cluster):
     first.run(*SYNC, "--count", 0, ">")  # weftd has then met them all
     for process in stopped[:2]:
         process.popen.send_signal(signal.SIGSTOP)
+    second.run("/usr/bin/python3", "-c", CHURN, env=ENV)  # it fills their sockets
     second.run(*SYNC, "--count", 0, "feed.a")
     stopped[2].popen.send_signal(signal.SIGSTOP)
     error = failure(second, "--count", 0, "feed.a")
