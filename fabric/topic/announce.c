@@ -5,7 +5,6 @@
  */
 #include "topic/barrier.h"
 #include "topic/loss.h"
-#include "topic/sync.h"
 
 #include <weft/hash.h>
 
@@ -221,6 +220,31 @@ void weft__topic_announce_reset(struct topic_core *core, struct topic_peer *peer
 	core->is_interest_due = true;
 }
 
+bool weft__topic_announce_wildcard(struct topic_core *core, struct topic_peer *peer)
+{
+	const struct topic_node *all = weft__topic_index_find(&core->index, ">");
+	enum topic_demand demand = all ? demand_for(peer->group, all, NULL, TOPIC_DEMAND_REQUIRED) : TOPIC_DEMAND_NONE;
+	struct weft__encoder out = topic_frame(core, TOPIC_CHANGES, 0, peer->announce.version + 1);
+	int rc;
+
+	if (!peer->announce.version)
+		return false;
+	if (peer->announce.wildcard_after == peer->announce.version)
+		return true;
+	demand = topic_max(topic_max(demand, peer->group->wildcard), TOPIC_DEMAND_DROPPING);
+	encode_pattern(&out, kind_for(core, peer, kind_of(demand)), ">");
+	core->syncs.urgent_type = TOPIC_CHANGES;
+	rc = peer->transport->send_control(peer, out.buffer, out.len_bytes);
+	core->syncs.urgent_type = 0;
+	if (rc < 0)
+		return false;
+	peer->announce.wildcard_after = peer->announce.version;
+	/* The whole list must have a higher version, or the peer would ignore it. */
+	peer->group->version = topic_max(peer->group->version, peer->announce.version + 2);
+	core->is_interest_due = true;
+	return true;
+}
+
 uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct topic_peer *except)
 {
 	uint64_t sum = 0;
@@ -323,7 +347,8 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 				  8);
 	if (flags & TOPIC_STATUS_RECORDINGS)
 		weft__topic_recordings_encode(core, &out);
-	weft__topic_sync_encode_status(core, peer, &out);
+	if (!core->is_bridge)
+		weft__encode_uint(&out, core->syncs.topics, 8);
 	weft__topic_outage_encode(core, peer, &out);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;

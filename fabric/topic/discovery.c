@@ -224,9 +224,9 @@ static bool announce_filter(struct topic_core *core, const char *topic)
 
 	if (!weft__topic_sync_on_publisher(core, topic))
 		return false;
-	core->syncs.is_filter_due = true;
+	core->syncs.urgent_type = TOPIC_STATUS;
 	weft__topic_interest_poll(core);
-	core->syncs.is_filter_due = false;
+	core->syncs.urgent_type = 0;
 	/* Others have set these so that a poll follows. */
 	core->is_interest_stale = was_stale;
 	core->is_interest_due = was_due || core->is_interest_blocked;

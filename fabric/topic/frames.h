@@ -32,6 +32,7 @@
 #define TOPIC_STATUS_STALE 64u    /* its weftd is out of touch with the store, so its list may lack a recording */
 #define TOPIC_STATUS_MARKERS 128u /* the session leaves markers while it has no bridge: see unsent.c */
 #define TOPIC_STATUS_KNOWN 0x100u /* not sent: it tells a status without flags from none */
+#define TOPIC_SYNC_REQUEST 0u     /* as the kind of a sync frame */
 #define TOPIC_CLOSE_WITHDRAWN 1u  /* as the sequence number of a close: see close.c */
 
 /* A frame starts with the stream's id, a sequence number of 56 bits and its type. See docs/internals/topics.md. */

@@ -45,6 +45,7 @@ struct topic_peer_status {
 	uint64_t digest,
 		recovered_digest;     /* a session's id, or weft__topic_interested_hosts: now, and before a restart */
 	uint64_t startup_deadline_ns; /* until when publishers should wait for a bridge that is starting */
+	uint64_t unused_topics;       /* the complement of a session's filter (sync.h); 0 if it sends none */
 	bool had_rules;               /* before its last restart */
 };
 
@@ -66,8 +67,9 @@ enum topic_due {
 /* announce.c: what it has been told. */
 struct topic_peer_announce {
 	uint64_t version, digest;
-	unsigned int flags; /* of the last status; 0: none was sent */
-	unsigned int due;   /* of enum topic_due */
+	uint64_t wildcard_after; /* the version that weft__topic_announce_wildcard has followed; 0: none */
+	unsigned int flags;      /* of the last status; 0: none was sent */
+	unsigned int due;        /* of enum topic_due */
 };
 
 /* transmit.c: sums over its readers, and the closes that wait for room in its link. */
@@ -128,13 +130,6 @@ struct topic_peer_barrier {
 	uint64_t propagated_version; /* of its interest, as far as a bridge has passed that on */
 };
 
-/* sync.c: of a session. */
-struct topic_peer_sync {
-	uint64_t unused_topics; /* the complement of its filter; 0 if it sends none */
-	/* The filter of the requests that were confirmed without it while it lacked their interest, and the last such version. */
-	uint64_t missed_patterns, missed_version;
-};
-
 /* Part of the transport's own struct, which zeroes it and sets the fields up to origin. */
 struct topic_peer {
 	const struct topic_transport *transport;
@@ -164,7 +159,6 @@ struct topic_peer {
 	struct topic_peer_stall stall;
 	struct topic_peer_outage outage;
 	struct topic_peer_barrier barrier;
-	struct topic_peer_sync sync;
 };
 
 struct topic_core;

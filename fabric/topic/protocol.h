@@ -66,6 +66,8 @@ void weft__topic_group_leave(struct topic_group *group);
 bool weft__topic_forwards(const struct topic_group *a, const struct topic_group *b);
 /* Sends whole lists under a new version. */
 void weft__topic_announce_again(struct topic_core *core);
+/* Adds ">" to the list of a session whose socket is full, until it gets the whole list. False: it has not been sent. */
+bool weft__topic_announce_wildcard(struct topic_core *core, struct topic_peer *peer);
 /* A hash of the names of the other hosts that have an interest, apart from that one. Never 0. */
 uint64_t weft__topic_hosts_digest(const struct topic_core *core, const struct topic_peer *except);
 void weft__topic_interest_poll(struct topic_core *core);

@@ -116,7 +116,7 @@ static bool has_synced(const void *argument)
 {
 	const struct topic_subscription *subscription = argument;
 
-	return subscription->sync->state == TOPIC_SYNC_FINISHED;
+	return !subscription->sync || subscription->sync->state == TOPIC_SYNC_FINISHED;
 }
 
 static int explain_failure(const struct weft_subscriber *subscriber, struct topic_blocker blocker)
@@ -136,14 +136,19 @@ static int explain_failure(const struct weft_subscriber *subscriber, struct topi
 		subscriber->subscription.pattern, who, *blocker.host ? blocker.host : "this host");
 }
 
-static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t timeout_ns)
+static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline_ns)
 {
 	struct topic_subscription *subscription = &subscriber->subscription;
+	struct weft_topics *topics = subscriber->topics;
 	int rc;
 
-	if (!weft__topic_sync_begin(topic_endpoint_core(&subscriber->topics->endpoint), subscription))
-		return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", subscription->pattern);
-	rc = weft__topic_wait(subscriber->topics, timeout_ns, has_synced, subscription);
+	do { /* a call from a callback may take the failure meanwhile */
+		uint64_t timeout_ns = weft__topic_timeout(topics, deadline_ns);
+
+		if (!weft__topic_sync_begin(topic_endpoint_core(&topics->endpoint), subscription))
+			return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", subscription->pattern);
+		rc = weft__topic_wait(topics, timeout_ns, has_synced, subscription);
+	} while (rc == 0 && !subscription->sync);
 	if (rc == -WEFT_ETIMEDOUT)
 		return weft_set_error_static(WEFT_ETIMEDOUT, "the subscription has not taken effect in time");
 	if (rc < 0 || subscription->sync->result == TOPIC_SYNC_OK)
@@ -158,10 +163,8 @@ static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t timeout_
 
 int weft_subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline_ns)
 {
-	struct weft_topics *topics = subscriber->topics;
-
-	topic_enter(topics);
-	return topic_leave(topics, subscriber_sync(subscriber, weft__topic_timeout(topics, deadline_ns)));
+	topic_enter(subscriber->topics);
+	return topic_leave(subscriber->topics, subscriber_sync(subscriber, deadline_ns));
 }
 
 void weft__topic_subscriber_free(struct weft_subscriber *subscriber)

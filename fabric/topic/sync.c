@@ -8,7 +8,7 @@
 #define FAILURE_NS UINT64_C(1000000000) /* after which a failure may be out of date */
 #define SYNC(at) WEFT_CONTAINER_OF(at, struct topic_sync, link)
 
-enum sync_kind { SYNC_REQUEST, SYNC_CONFIRMED, SYNC_FAILED, SYNC_DENIED, SYNC_BUSY };
+enum sync_kind { SYNC_REQUEST = TOPIC_SYNC_REQUEST, SYNC_CONFIRMED, SYNC_FAILED, SYNC_DENIED, SYNC_BUSY };
 
 static void request_poll(struct topic_core *core)
 {
@@ -39,13 +39,17 @@ static void sync_free(struct topic_sync *sync)
 
 bool weft__topic_sync_begin(struct topic_core *core, struct topic_subscription *subscription)
 {
-	const struct topic_sync *sync = subscription->sync;
+	const struct topic_sync *last = subscription->sync;
+	/* Only once in a row, or a caller that polls slowly would never see a failure. */
+	bool is_retry = last && last->state == TOPIC_SYNC_FINISHED && last->result == TOPIC_SYNC_FAILED &&
+			!last->is_retry && core->now_ns - last->finished_ns > FAILURE_NS;
 
-	if (sync && sync->state == TOPIC_SYNC_FINISHED && sync->result != TOPIC_SYNC_OK &&
-	    core->now_ns - sync->finished_ns > FAILURE_NS)
-		weft__topic_sync_cancel(subscription);
-	if (!subscription->sync)
-		subscription->sync = sync_new(core, subscription->pattern);
+	if (last && !is_retry)
+		return true;
+	weft__topic_sync_cancel(subscription);
+	subscription->sync = sync_new(core, subscription->pattern);
+	if (subscription->sync)
+		subscription->sync->is_retry = is_retry;
 	return subscription->sync != NULL;
 }
 
@@ -66,30 +70,6 @@ bool weft__topic_sync_on_publisher(struct topic_core *core, const char *topic)
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		topic_request(core, TOPIC_PEER(at), TOPIC_DUE_STATUS);
 	return true;
-}
-
-void weft__topic_sync_encode_status(const struct topic_core *core, const struct topic_peer *peer,
-				    struct weft__encoder *out)
-{
-	if (core->is_bridge)
-		return;
-	weft__encode_uint(out, core->syncs.topics, 8);
-	weft__encode_uint(out, peer->interest.version, 8);
-}
-
-void weft__topic_sync_on_status(struct topic_core *core, struct topic_peer *peer, struct weft__decoder in)
-{
-	uint64_t topics = weft__decode_uint(&in, 8), version = weft__decode_uint(&in, 8);
-	uint64_t missed = topics & peer->sync.missed_patterns;
-
-	if (in.failed || !topic_is_session(peer))
-		return;
-	peer->sync.unused_topics = ~topics;
-	peer->sync.missed_patterns &= ~missed;
-	if (version >= peer->sync.missed_version)
-		peer->sync.missed_patterns = 0;
-	else if (missed)
-		weft__topic_loss_report(core, peer, 0, missed);
 }
 
 /* ---- the peers that a request waits for ---- */
@@ -143,9 +123,12 @@ void weft__topic_sync_add_unmet(struct topic_sync *sync, const char *name, bool 
 		sync->state = TOPIC_SYNC_DEFERRED;
 }
 
-static bool is_exempt(const struct topic_sync *sync, const struct topic_peer *peer)
+static bool may_skip(struct topic_core *core, const struct topic_sync *sync, const struct topic_sync_target *target)
 {
-	return topic_is_session(peer) && !(sync->filter & ~peer->sync.unused_topics) &&
+	struct topic_peer *peer = target->peer;
+
+	return topic_is_session(peer) && !(sync->filter & ~peer->status.unused_topics) &&
+	       (peer->announce.version >= target->version || weft__topic_announce_wildcard(core, peer)) &&
 	       !(peer->transport->has_unread_control && peer->transport->has_unread_control(peer));
 }
 
@@ -156,11 +139,7 @@ static void ask_targets(struct topic_core *core, struct topic_sync *sync)
 		struct topic_peer *peer = target->peer;
 		struct weft__encoder out;
 
-		if (is_exempt(sync, peer)) {
-			if (peer->announce.version < target->version) {
-				peer->sync.missed_patterns |= sync->filter;
-				peer->sync.missed_version = topic_max(peer->sync.missed_version, target->version);
-			}
+		if (may_skip(core, sync, target)) {
 			remove_target(sync, target);
 		} else if (topic_is_gone(peer)) {
 			fail(sync, peer, (struct topic_blocker){0});
@@ -252,13 +231,13 @@ static bool reply(struct topic_core *core, struct topic_peer *peer, uint64_t id,
 	return topic_is_away(peer) || peer->transport->send_control(peer, out.buffer, out.len_bytes) == 0;
 }
 
-/* False: its reply has to wait for room. */
+/* False: its reply has to wait for room, since a session does not ask again. */
 static bool finish(struct topic_core *core, struct topic_sync *sync)
 {
 	if (sync->requester) {
 		if (!reply(core, sync->requester, sync->requester_id, (enum sync_kind)(SYNC_CONFIRMED + sync->result),
 			   &sync->blocker) &&
-		    sync->waited_ns <= timeout_of(core, sync))
+		    !sync->requester->member)
 			return false;
 		sync_free(sync);
 		return true;

@@ -7,7 +7,7 @@
  * A stopped program must not fail the requests of other applications. So a session's status has the filter of its publishers'
  * topics, and a session whose filter does not match is not asked. Before it opens a matching publisher, it sends the new filter
  * and then reads its sockets. The asking hop sends the interest and then checks for unread frames, so one of them sees the other.
- * If the interest has not fitted into the socket, a matching filter causes a loss notice instead.
+ * If the interest does not fit into the socket, a wildcard takes its place.
  */
 #ifndef WEFT_TOPIC_SYNC_H
 #define WEFT_TOPIC_SYNC_H
@@ -29,6 +29,7 @@ struct topic_sync {
 	char pattern[WEFT_TOPIC_NAME_MAX + 1];
 	uint64_t filter; /* of the pattern: see loss.h */
 	uint64_t number, retry_ns, waited_ns, finished_ns;
+	bool is_retry; /* it replaces an old failure */
 	unsigned int target_count;
 	struct topic_sync_target {
 		struct topic_peer *peer;
@@ -48,10 +49,6 @@ unsigned int weft__topic_sync_poll(struct topic_core *core);
 /* Both for add_hosts in topic_syncs. */
 void weft__topic_sync_add_peer(struct topic_sync *sync, struct topic_peer *peer);
 void weft__topic_sync_add_unmet(struct topic_sync *sync, const char *name, bool is_gone);
-/* The end of a session's status. */
-void weft__topic_sync_encode_status(const struct topic_core *core, const struct topic_peer *peer,
-				    struct weft__encoder *out);
-void weft__topic_sync_on_status(struct topic_core *core, struct topic_peer *peer, struct weft__decoder in);
 /* A peer is replaced by another or by its own successor, or with to NULL, is removed. */
 void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *from, struct topic_peer *to);
 /* Before a publisher opens. True: the session's filter has grown, and its status is due. */

@@ -204,18 +204,19 @@ static int send_beyond_limit(struct connection *connection, const void *frame, s
 }
 
 /*
- * Like data, sync frames must leave room in a stopped session's socket. A new filter (sync.h) must not wait
- * for room, and a session sends at most TOPIC_FILTER_BITS of them.
+ * Like data, sync requests must leave room in a stopped session's socket. Urgent frames are few: at most TOPIC_FILTER_BITS statuses
+ * and one wildcard.
  */
 static int send_control_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
 {
 	struct connection *connection = WEFT_CONTAINER_OF(peer, struct connection, peer);
 	int rc;
 
-	if (type_of(frame) == TOPIC_SYNC && weft__topic_socket_is_half_full(connection))
+	if (type_of(frame) == TOPIC_SYNC && ((const uint8_t *)frame)[TOPIC_HEADER_BYTES] == TOPIC_SYNC_REQUEST &&
+	    weft__topic_socket_is_half_full(connection))
 		return -WEFT_EAGAIN;
 	rc = send_control(peer, frame, len_bytes);
-	if (rc < 0 && type_of(frame) == TOPIC_STATUS && connection->endpoint->core.syncs.is_filter_due)
+	if (rc < 0 && type_of(frame) == connection->endpoint->core.syncs.urgent_type)
 		rc = send_beyond_limit(connection, frame, len_bytes);
 	return rc;
 }

@@ -428,7 +428,7 @@ struct topic_syncs { /* sync.c */
 	uint64_t topics;                     /* the filter of those that this session has had a publisher for */
 	uint64_t started, reached_by_shards; /* the numbers of requests */
 	bool needs_bridge;                   /* the session has found one, or has warned that it lacks one */
-	bool is_filter_due;                  /* the statuses that are being sent have a new one */
+	unsigned int urgent_type; /* of the frames that are being sent and must not wait for room in a socket; or 0 */
 	void (*on_start)(struct topic_core *core, uint64_t number); /* of a bridge with shards; else NULL */
 	/* Of a bridge: adds the hosts that must confirm a request. NULL: those among its peers. */
 	void (*add_hosts)(struct topic_core *core, struct topic_sync *sync);

@@ -70,6 +70,15 @@ with weft.Node() as node:
         with node.subscribe(f"inbox.{number}") as inbox:
             inbox.sync()
 """
+REPLY_WHEN_CONTINUED = """
+import os, signal, weft
+with weft.Node() as node, node.subscribe("first") as first:
+    first.sync()
+    print("ready", flush=True)
+    os.kill(os.getpid(), signal.SIGSTOP)
+    with node.publisher("reply", history=0) as publisher:
+        publisher.publish(b"late")
+"""
 
 
 @pytest.mark.parametrize("layout", [
@@ -134,6 +143,10 @@ def test_it_fails_while_a_weftd_is_away(cluster):
         assert "subscribed to t" in host.run(*SYNC, "--count", 0, "t").stderr
 
 
+def await_stop(process):
+    eventually(lambda: ") T " in Path(f"/proc/{process.popen.pid}/stat").read_text())
+
+
 def prompt(process):
     process.popen.stdin.write(b"\n")
     process.popen.stdin.flush()
@@ -172,11 +185,24 @@ def test_a_publisher_counts_although_it_opened_while_the_socket_to_weftd_was_ful
     second.member.popen.send_signal(signal.SIGSTOP)
     prompt(program)
     program.expect("opened")
-    eventually(lambda: ") T " in Path(f"/proc/{program.popen.pid}/stat").read_text())
+    await_stop(program)
     second.member.popen.send_signal(signal.SIGCONT)
     cluster.await_ready()
     first.run(*SYNC, "--count", 0, "unrelated")
     assert f"process {program.popen.pid} on {second.name}" in failure(first, "--count", 0, "feed.a")
+
+
+@pytest.mark.full
+def test_a_stopped_program_that_was_not_asked_reaches_the_subscriber_when_it_continues(cluster):
+    first, second = cluster.up(2, voters=1)
+    program = second.start("/usr/bin/python3", "-c", REPLY_WHEN_CONTINUED, env=ENV)
+    program.expect("ready")
+    await_stop(program)
+    first.run("/usr/bin/python3", "-c", CHURN, env=ENV)
+    subscriber = first.start(*SYNC, "--count", 1, "reply")
+    subscriber.expect("subscribed to")
+    program.popen.send_signal(signal.SIGCONT)
+    assert subscriber.wait() == 0 and subscriber.stdout == "late\n"
 
 
 @pytest.mark.virtual

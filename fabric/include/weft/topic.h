@@ -253,7 +253,7 @@ WEFT_API int weft_subscriber_open(struct weft_topics *topics, const char *patter
  * Waits until the subscription has taken effect at every publisher, which needs a round trip to each host. The subscriber then
  * gets, or is told of, all that is published afterwards and that it may read. Polls the worker while it waits, and no callback
  * may close the subscriber meanwhile. After -WEFT_ETIMEDOUT the next call continues, so a callback can poll with the deadline 0.
- * After any other error it asks again: -WEFT_EUNREACHABLE (a host or program has not confirmed it within grace_ns plus 2 s),
+ * After any other error it asks again: -WEFT_EUNREACHABLE (a host or program has not confirmed it within the grace time plus 2 s),
  * -WEFT_EACCES (weftd's rules deny its pattern), -WEFT_EINVAL (a callback cannot wait), -WEFT_ENOMEM. Thread: session.
  */
 WEFT_API int weft_subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline_ns);

@@ -77,7 +77,9 @@ static int local_control(struct topic_peer *peer, const void *frame, size_t len_
 {
 	struct sim_link *link = WEFT_CONTAINER_OF(peer, struct sim_link, peer);
 
-	if (is_delayed(topic_is_bridge(peer) ? SIM_TO_BRIDGE : SIM_TO_SESSION, frame))
+	if (is_delayed(topic_is_bridge(peer) ? SIM_TO_BRIDGE : SIM_TO_SESSION, frame) &&
+	    (topic_is_bridge(peer) ||
+	     !WEFT_CONTAINER_OF(link, struct sim_host, to_session)->bridge->core.syncs.urgent_type))
 		return -WEFT_EAGAIN;
 	observe(frame);
 	enqueue(&link->frames, frame, len_bytes);

@@ -163,7 +163,7 @@ static void a_weftd_that_may_not_know_all_publishers_fails_it(void)
 	close_cluster();
 }
 
-static void a_failure_that_nobody_has_taken_expires(void)
+static void a_failure_that_nobody_has_taken_expires_once(void)
 {
 	open_cluster(3, 0);
 	subscribe();
@@ -174,35 +174,41 @@ static void a_failure_that_nobody_has_taken_expires(void)
 	CU_ASSERT(weft__topic_sync_begin(CLIENT, &inbox) && fails_within(0));
 	run_for(2000 * SIM_MS);
 	CU_ASSERT(weft__topic_sync_begin(CLIENT, &inbox) && succeeds_within(SHORT_NS));
+	sim.hosts[0].bridge->core.is_starting = true;
+	begin();
+	for (int is_second = 0; is_second <= 1; is_second++) {
+		run_for(LIMIT_NS + 2000 * SIM_MS);
+		CU_ASSERT(weft__topic_sync_begin(CLIENT, &inbox) && fails_within(0) == is_second);
+	}
 	close_cluster();
 }
 
-static void a_session_that_lacks_the_interest_causes_a_notice_only_if_it_opens_a_matching_publisher(void)
+static void a_session_with_a_full_socket_gets_a_wildcard_until_it_has_caught_up(void)
 {
-	for (int catches_up = 0; catches_up <= 1; catches_up++) {
-		struct topic_subscription other = {.pattern = "other"};
-		const struct weft_topic_message *message;
-		struct topic_stream *stream;
+	struct topic_subscription other = {.pattern = "other"};
+	const struct weft_topic_message *message;
+	struct topic_peer *bridge = &sim.hosts[1].to_bridge.peer;
+	struct topic_stream *stream;
 
-		open_cluster(3, 0);
-		sim.delays_interest = SIM_TO_SESSION;
-		CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &other) && weft__topic_sync_begin(CLIENT, &other));
-		run_for(SHORT_NS);
-		CU_ASSERT(other.sync->state == TOPIC_SYNC_FINISHED && other.sync->result == TOPIC_SYNC_OK);
-		CU_ASSERT_PTR_NULL(weft__topic_take(CLIENT, &other));
-		sim.delays_interest = catches_up ? SIM_NO_HOP : SIM_TO_SESSION;
-		run_for(SHORT_NS);
-		CU_ASSERT_FATAL(weft__topic_publisher_open(SESSION(1), "other", &stream) == 0);
-		CU_ASSERT(weft__topic_publish(SESSION(1), stream, "x", 1, NULL) == 0);
-		weft__topic_publisher_close(SESSION(1), stream);
-		run_for(SHORT_NS);
-		message = weft__topic_take(CLIENT, &other);
-		CU_ASSERT(message && message->missed == (catches_up ? 0 : WEFT_TOPIC_MISSED_UNKNOWN));
-		CU_ASSERT_PTR_NULL(weft__topic_take(CLIENT, &other));
-		weft__topic_unsubscribe(CLIENT, &other);
-		subscribe();
-		close_cluster();
-	}
+	open_cluster(3, 0);
+	sim.delays_interest = SIM_TO_SESSION;
+	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &other) && weft__topic_sync_begin(CLIENT, &other));
+	run_for(SHORT_NS);
+	CU_ASSERT(other.sync->state == TOPIC_SYNC_FINISHED && other.sync->result == TOPIC_SYNC_OK);
+	CU_ASSERT(weft__topic_peer_wants(SESSION(1), bridge, "unwanted"));
+	CU_ASSERT_FATAL(weft__topic_publisher_open(SESSION(1), "other", &stream) == 0);
+	CU_ASSERT(weft__topic_publish(SESSION(1), stream, "x", 1, NULL) == 0);
+	weft__topic_publisher_close(SESSION(1), stream);
+	run_for(SHORT_NS);
+	message = weft__topic_take(CLIENT, &other);
+	CU_ASSERT(message && !message->missed);
+	sim.delays_interest = SIM_NO_HOP;
+	run_for(SHORT_NS);
+	CU_ASSERT(weft__topic_peer_wants(SESSION(1), bridge, "other"));
+	CU_ASSERT(!weft__topic_peer_wants(SESSION(1), bridge, "unwanted"));
+	weft__topic_unsubscribe(CLIENT, &other);
+	subscribe();
+	close_cluster();
 }
 
 static void ignore_start(struct topic_core *core, uint64_t number)
@@ -316,8 +322,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_host_of_the_roster_counts_although_weftd_has_not_met_it),
 		SUITE_CASE(it_fails_without_its_own_weftd),
 		SUITE_CASE(a_weftd_that_may_not_know_all_publishers_fails_it),
-		SUITE_CASE(a_failure_that_nobody_has_taken_expires),
-		SUITE_CASE(a_session_that_lacks_the_interest_causes_a_notice_only_if_it_opens_a_matching_publisher),
+		SUITE_CASE(a_failure_that_nobody_has_taken_expires_once),
+		SUITE_CASE(a_session_with_a_full_socket_gets_a_wildcard_until_it_has_caught_up),
 		SUITE_CASE(it_waits_for_the_shards),
 		SUITE_CASE(requests_beyond_the_limits_are_confirmed_later),
 		SUITE_CASE(closing_the_subscriber_at_any_moment_leaves_no_request),
