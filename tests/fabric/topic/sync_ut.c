@@ -65,6 +65,16 @@ static void it_waits_for_the_interest_on_each_hop(void)
 		}
 }
 
+/* As weftd's roster does, it also names the hosts that a restarted bridge has yet to meet. */
+static void add_roster(struct topic_core *core, struct topic_sync *sync)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (TOPIC_PEER(at)->member)
+			weft__topic_sync_add_peer(sync, TOPIC_PEER(at));
+	if (core->host_count < sim.host_count - 1)
+		weft__topic_sync_add_unmet(sync, "unmet", false);
+}
+
 static void it_outlasts_an_outage_within_the_grace_time(void)
 {
 	for (unsigned int round = 0; round < 4 * 6; round++) {
@@ -81,6 +91,7 @@ static void it_outlasts_an_outage_within_the_grace_time(void)
 		(void)finishes_within(2000 * SIM_MS);
 		if (restarts)
 			sim_start(host);
+		sim.hosts[host].bridge->core.syncs.add_hosts = add_roster;
 		CU_ASSERT(succeeds_within(LIMIT_NS));
 		publish_everywhere();
 		run_for(2 * TOPIC_GRACE_NS);
@@ -108,9 +119,7 @@ static enum { UNMET_UNREACHABLE, UNMET_GONE, UNMET_REMOVED } unmet;
 
 static void add_hosts(struct topic_core *core, struct topic_sync *sync)
 {
-	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (TOPIC_PEER(at)->member)
-			weft__topic_sync_add_peer(sync, TOPIC_PEER(at));
+	add_roster(core, sync);
 	if (unmet != UNMET_REMOVED)
 		weft__topic_sync_add_unmet(sync, "unmet", unmet == UNMET_GONE);
 }
