@@ -46,7 +46,7 @@ def test_a_pin_for_all_hosts_follows_its_name_and_outlasts_restarts(cluster, scr
     eventually(lambda: pinners(hosts, new) == hosts and not pinners(hosts, old))
     for host in hosts:
         cluster.restart(host)
-    cluster.await_ready()
+        cluster.await_ready()
     eventually(lambda: pinners(hosts, new) == hosts)
     cluster.restart(first, how=signal.SIGKILL)
     cluster.join()
