@@ -27,7 +27,7 @@ def test_an_idle_member_makes_fewer_than_300_system_calls_a_second(cluster, scra
     tracers = [host.start("strace", "--follow-forks", "--output", f"{host.name}.trace", "--attach", host.member.pid)
                for host in hosts]
     began = time.monotonic()
-    time.sleep(5)
+    time.sleep(40)  # four rounds of the policies, each of which costs the leader about 500 calls
     for tracer in tracers:
         tracer.stop(signal.SIGINT)
     for host in hosts:
