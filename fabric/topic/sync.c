@@ -321,9 +321,11 @@ static void receive_request(struct topic_core *core, struct topic_peer *peer, ui
 	struct topic_sync *sync;
 
 	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
+		if (!SYNC(at)->requester)
+			continue;
 		if (SYNC(at)->requester == peer && SYNC(at)->requester_id == id)
 			return;
-		count += SYNC(at)->requester != NULL;
+		count++;
 	}
 	sync = count < TOPIC_SYNC_PEERS_MAX ? sync_new(core, pattern) : NULL;
 	if (!sync) {
