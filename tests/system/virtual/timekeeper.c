@@ -15,6 +15,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -62,8 +63,14 @@ static int set_priority(enum priority priority)
 	return sched_setscheduler(0, SCHED_FIFO, &(struct sched_param){(int)priority});
 }
 
+/* The first status counts, because the main thread may reap a command that the watchdog has killed, and exit first. */
 static _Noreturn void finish(int status)
 {
+	static atomic_int first = -1;
+	int earlier = -1;
+
+	if (!atomic_compare_exchange_strong(&first, &earlier, status))
+		status = earlier;
 	set_priority(PRIORITY_WATCHDOG);
 	threads_kill();
 	sched_setscheduler(1, SCHED_OTHER, &(struct sched_param){0});
