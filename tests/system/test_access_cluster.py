@@ -63,7 +63,8 @@ def test_a_capture_shows_payloads_only_without_security(cluster, network, progra
     assert mirror.run("weft", "cache", "get", blob).stdout == "cache-payload" * 1000
     learner.start(program("service"), "serve", "service-payload", "workers")
     mirror.start(program("service"), "call", 1, "polled").expect("service-payload got 1")
-    mirror.run("bash", "-c", f"echo end-of-capture >/dev/udp/{first.address}/9")
+    # A closed port would answer with an ICMP error, which quotes the packet.
+    mirror.run("bash", "-c", f"echo end-of-capture >/dev/udp/{first.address}/7000")
     # Each interface has its own buffer, and every payload passes the mirror's.
     eventually(lambda: file.read_bytes().count(b"end-of-capture") >= 2, "the last packet on both of its interfaces")
     packets = file.read_bytes()
