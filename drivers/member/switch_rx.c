@@ -194,9 +194,11 @@ static unsigned int receive(struct weft_switch_queue *queue, struct weft_net_rx 
 	if (count)
 		return count;
 	count = nic->rx(nic, packets, max);
-	if (count)
-		queue->delay_us = (uint16_t)MIN((weft_worker_renew_now(queue->worker) - queue->drained_ns) / 1000,
-						UINT16_MAX);
+	if (count) {
+		uint64_t delay_us = (weft_worker_renew_now(queue->worker) - queue->drained_ns) / 1000;
+
+		queue->delay_us = (uint16_t)MIN(delay_us, UINT16_MAX);
+	}
 	if (count < (nic->driver->caps & WEFT_NET_SHORT_BURSTS ? 1 : MIN(nic->max_burst, max)))
 		queue->drained_ns = weft_worker_now(queue->worker);
 	return count;
