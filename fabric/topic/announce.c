@@ -227,7 +227,8 @@ bool weft__topic_announce_wildcard(struct topic_core *core, struct topic_peer *p
 	struct weft__encoder out = topic_frame(core, TOPIC_CHANGES, 0, peer->announce.version + 1);
 	int rc;
 
-	if (!peer->announce.version)
+	/* The session would offer us its local topics too, and a denial is final. */
+	if (!peer->announce.version || core->authorize)
 		return false;
 	if (peer->announce.wildcard_after == peer->announce.version)
 		return true;
@@ -241,7 +242,8 @@ bool weft__topic_announce_wildcard(struct topic_core *core, struct topic_peer *p
 	peer->announce.wildcard_after = peer->announce.version;
 	/* The whole list must have a higher version, or the peer would ignore it. */
 	peer->group->version = topic_max(peer->group->version, peer->announce.version + 2);
-	core->is_interest_due = true;
+	/* Further requests wait for the next announcement, or they would find the whole group behind. */
+	core->is_interest_stale = core->is_interest_due = true;
 	return true;
 }
 

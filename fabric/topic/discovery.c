@@ -8,9 +8,10 @@
 #include "topic/sync.h"
 
 #include <poll.h>
+#include <sys/ioctl.h>
 
 #define POLLED_MAX 64u
-#define FRAMES_MAX 1024u /* more than a socket holds */
+#define FRAMES_MAX 1024u /* more than a socket of the default size holds */
 
 static void update_discovering(struct topic_endpoint *endpoint)
 {
@@ -204,12 +205,15 @@ void weft__topic_announce_now(struct topic_endpoint *endpoint)
 static void read_socket(struct connection *connection, bool has_hung_up)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
+	int queued_bytes = 0; /* a sync relies on our reading all of these */
 
-	for (unsigned int i = 0; i < FRAMES_MAX; i++) {
+	(void)ioctl(connection->watch.fd, FIONREAD, &queued_bytes);
+	for (unsigned int i = 0; i < FRAMES_MAX || queued_bytes > 0; i++) {
 		ssize_t len = weft__topic_domain_read(connection->watch.fd, endpoint->input, sizeof endpoint->input);
 
 		if (len <= 0)
 			return;
+		queued_bytes -= (int)len;
 		weft__topic_local_receive(connection->first, endpoint->input, (size_t)len);
 		if (!has_hung_up)
 			weft__topic_saved_will_on_frame(connection->first);

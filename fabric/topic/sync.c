@@ -304,7 +304,7 @@ void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *
 			target->peer = to;
 			target->is_sent = false;
 		} else if (target) {
-			if (topic_is_bridge(from)) /* the publishers behind it outlive it */
+			if (!topic_is_session(from)) /* the publishers behind it outlive it */
 				fail(sync, from, (struct topic_blocker){0});
 			remove_target(sync, target);
 			request_poll(core);
@@ -317,17 +317,19 @@ void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *
 static void receive_request(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t version,
 			    const char *pattern)
 {
-	unsigned int count = 0;
-	struct topic_sync *sync;
+	unsigned int count = 0, from_peer = 0;
+	struct topic_sync *sync = NULL;
 
 	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
 		if (!SYNC(at)->requester)
 			continue;
 		if (SYNC(at)->requester == peer && SYNC(at)->requester_id == id)
 			return;
+		from_peer += SYNC(at)->requester == peer;
 		count++;
 	}
-	sync = count < TOPIC_SYNC_PEERS_MAX ? sync_new(core, pattern) : NULL;
+	if (count < TOPIC_SYNC_PEERS_MAX && (!topic_is_session(peer) || from_peer < TOPIC_SYNC_SESSION_MAX))
+		sync = sync_new(core, pattern);
 	if (!sync) {
 		(void)reply(core, peer, id, SYNC_BUSY, NULL);
 		return;

@@ -290,6 +290,7 @@ WEFT_API void weft_subscriber_ack(struct weft_subscriber *subscriber);
 /*
  * Carries topics between this host and the other members of mesh, as weftd does. Programs choose it by the node's name;
  * opts->member is not used. Copies its arguments. The caller owns the result. Errors: those of weft_topics_open.
+ * Unless weft_mesh_set_roster has named the hosts, weft_subscriber_sync covers only those that mesh has met.
  * Thread: owner of worker, which runs mesh.
  */
 WEFT_API int weft_topic_bridge_open(struct weft_node *node, struct weft_worker *worker, struct weft_mesh *mesh,

@@ -115,6 +115,24 @@ static void a_dead_host_fails_it(void)
 	close_cluster();
 }
 
+static void a_host_that_expires_during_the_request_fails_it(void)
+{
+	struct weft_overlay_member member = {.id = 1, .name = "other", .addresses = "", .state = WEFT_OVERLAY_ALIVE};
+
+	open_cluster(3, 0);
+	weft__topic_hosts_update(&sim.hosts[0].hosts, &member);
+	member.state = WEFT_OVERLAY_DEAD;
+	member.reason = WEFT_OVERLAY_EXPIRED;
+	weft__topic_hosts_update(&sim.hosts[0].hosts, &member);
+	run_for(SHORT_NS);
+	subscribe();
+	begin();
+	CU_ASSERT(fails_within(LIMIT_NS));
+	CU_ASSERT_STRING_EQUAL(inbox.sync->blocker.host, "other");
+	CU_ASSERT_PTR_NULL(weft__topic_host_find(&sim.hosts[0].hosts, member.id));
+	close_cluster();
+}
+
 static enum { UNMET_UNREACHABLE, UNMET_GONE, UNMET_REMOVED } unmet;
 
 static void add_hosts(struct topic_core *core, struct topic_sync *sync)
@@ -220,6 +238,32 @@ static void a_session_with_a_full_socket_gets_a_wildcard_until_it_has_caught_up(
 	close_cluster();
 }
 
+static int allow_all(const struct weft_access_request *request, void *user)
+{
+	(void)request, (void)user;
+	return 0;
+}
+
+/* The session would offer its local topics to weftd, whose rules may deny them. */
+static void a_weftd_with_rules_sends_no_wildcard(void)
+{
+	struct topic_subscription other = {.pattern = "other"};
+
+	open_cluster(3, 0);
+	sim.hosts[1].bridge->core.authorize = allow_all;
+	sim.delays_interest = SIM_TO_SESSION;
+	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &other) && weft__topic_sync_begin(CLIENT, &other));
+	run_for(SHORT_NS);
+	CU_ASSERT(other.sync->state != TOPIC_SYNC_FINISHED);
+	CU_ASSERT(!weft__topic_peer_wants(SESSION(1), &sim.hosts[1].to_bridge.peer, "unwanted"));
+	sim.delays_interest = SIM_NO_HOP;
+	run_for(SHORT_NS);
+	CU_ASSERT(other.sync->state == TOPIC_SYNC_FINISHED && other.sync->result == TOPIC_SYNC_OK);
+	weft__topic_unsubscribe(CLIENT, &other);
+	subscribe();
+	close_cluster();
+}
+
 static void ignore_start(struct topic_core *core, uint64_t number)
 {
 	(void)core, (void)number;
@@ -279,6 +323,24 @@ static void requests_beyond_the_limits_are_confirmed_later(void)
 	close_cluster();
 }
 
+static void the_cancelled_requests_of_one_session_leave_room_for_others(void)
+{
+	open_cluster(3, 0);
+	subscribe();
+	sim.hosts[0].bridge->core.is_starting = true;
+	for (unsigned int i = 0; i <= TOPIC_SYNC_PEERS_MAX; i++) {
+		begin();
+		run_for(SIM_STEP_NS);
+	}
+	CU_ASSERT_EQUAL(count_requests(&sim.hosts[0].bridge->core), TOPIC_SYNC_SESSION_MAX);
+	CU_ASSERT_FATAL(weft__topic_sync_begin(SESSION(1), &requests[1]));
+	run_for(SHORT_NS);
+	CU_ASSERT(requests[1].sync->state == TOPIC_SYNC_FINISHED && requests[1].sync->result == TOPIC_SYNC_OK);
+	sim.hosts[0].bridge->core.is_starting = false;
+	CU_ASSERT(succeeds_within(LIMIT_NS));
+	close_cluster();
+}
+
 static void closing_the_subscriber_at_any_moment_leaves_no_request(void)
 {
 	open_cluster(3, 0);
@@ -328,13 +390,16 @@ int main(int argc, char **argv)
 		SUITE_CASE(it_waits_for_the_interest_on_each_hop),
 		SUITE_CASE(it_outlasts_an_outage_within_the_grace_time),
 		SUITE_CASE(a_dead_host_fails_it),
+		SUITE_CASE(a_host_that_expires_during_the_request_fails_it),
 		SUITE_CASE(a_host_of_the_roster_counts_although_weftd_has_not_met_it),
 		SUITE_CASE(it_fails_without_its_own_weftd),
 		SUITE_CASE(a_weftd_that_may_not_know_all_publishers_fails_it),
 		SUITE_CASE(a_failure_that_nobody_has_taken_expires_once),
 		SUITE_CASE(a_session_with_a_full_socket_gets_a_wildcard_until_it_has_caught_up),
+		SUITE_CASE(a_weftd_with_rules_sends_no_wildcard),
 		SUITE_CASE(it_waits_for_the_shards),
 		SUITE_CASE(requests_beyond_the_limits_are_confirmed_later),
+		SUITE_CASE(the_cancelled_requests_of_one_session_leave_room_for_others),
 		SUITE_CASE(closing_the_subscriber_at_any_moment_leaves_no_request),
 		SUITE_CASE(nothing_is_missed_after_a_success_whatever_was_delayed),
 	};
