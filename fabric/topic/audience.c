@@ -44,14 +44,15 @@ static int await_audience(struct weft_publisher *publisher, unsigned int count, 
 
 int weft_publisher_wait(struct weft_publisher *publisher, unsigned int count, uint64_t timeout_ns)
 {
-	topic_enter(publisher->topics);
-	return topic_leave(publisher->topics, await_audience(publisher, count, timeout_ns));
+	return weft__topic_enter_checked(publisher->topics)
+		       ?: topic_leave(publisher->topics, await_audience(publisher, count, timeout_ns));
 }
 
 int weft_publisher_wait_until(struct weft_publisher *publisher, unsigned int count, uint64_t deadline_ns)
 {
 	struct weft_topics *topics = publisher->topics;
 
-	topic_enter(topics);
-	return topic_leave(topics, await_audience(publisher, count, weft__topic_timeout(topics, deadline_ns)));
+	return weft__topic_enter_checked(topics)
+		       ?: topic_leave(topics,
+				      await_audience(publisher, count, weft__topic_timeout(topics, deadline_ns)));
 }

@@ -19,6 +19,7 @@
 #define HELLO_UIDS_MAX 8192u
 #define PROBE_NS UINT64_C(20000000) /* before the snapshot of a silent session is read */
 #define LISTEN_RETRY_NS UINT64_C(500000000)
+#define FRAMES_PER_EVENT 256u
 
 static void hang_up(struct connection *connection)
 {
@@ -183,20 +184,32 @@ static void pause_watch(struct topic_endpoint *endpoint, struct weft_fd_watch *w
 			       weft_worker_now(endpoint->worker) + LISTEN_RETRY_NS);
 }
 
-static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user)
+/* These pile up for a session that polls seldom. Others may hold messages, which a subscriber must be able to take in between. */
+static bool concerns_subscriptions(const void *frame, size_t len_bytes)
 {
-	struct connection *connection = user;
+	unsigned int type = topic_decode_header(&(struct weft__decoder){frame, len_bytes, false}).type;
+
+	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS || type == TOPIC_SYNC;
+}
+
+/* True: the connection is still open, and the next frame should be read at once. */
+static bool read_frame(struct connection *connection, uint32_t events)
+{
 	struct topic_endpoint *endpoint = connection->endpoint;
+	struct weft_fd_watch *watch = &connection->watch;
+	bool reads_on;
 	ssize_t len;
 
 	/* Every shard gets a copy of a session's interest, and none may miss it. */
 	if (endpoint->bridge && !(events & (EPOLLHUP | EPOLLERR)) && weft__topic_shards_are_behind(endpoint->bridge)) {
 		pause_watch(endpoint, watch);
-		return;
+		return false;
 	}
 	len = weft__topic_domain_read(watch->fd, endpoint->input, sizeof endpoint->input);
 	if (len < 0 && (errno == EAGAIN || errno == EINTR))
-		return;
+		return false;
+	reads_on = len > 0 && connection->first && !endpoint->bridge &&
+		   concerns_subscriptions(endpoint->input, (size_t)len);
 	endpoint->is_draining = events & EPOLLHUP;
 	if (len > 0 && connection->first)
 		weft__topic_local_receive(connection->first, endpoint->input, (size_t)len);
@@ -213,6 +226,14 @@ static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user
 		weft__topic_connection_drain_and_close(connection);
 	else
 		weft__topic_connection_close(connection);
+	return reads_on && watch->fd >= 0;
+}
+
+static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user)
+{
+	(void)watch;
+	for (unsigned int i = 0; i < FRAMES_PER_EVENT && read_frame(user, events); i++)
+		continue;
 }
 
 /* Takes fd. slot: as in struct connection. */

@@ -66,8 +66,7 @@ int weft_publisher_open(struct weft_topics *topics, const char *topic, const str
 		rc = weft_topics_open(NULL, NULL, NULL, &topics);
 	if (rc < 0)
 		return rc;
-	topic_enter(topics);
-	rc = topic_leave(topics, publisher_open(topics, topic, &full, NULL, out));
+	rc = weft__topic_enter_checked(topics) ?: topic_leave(topics, publisher_open(topics, topic, &full, NULL, out));
 	if (rc == 0)
 		(*out)->owns_session = owns_session;
 	else if (owns_session)
@@ -481,14 +480,15 @@ static int flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 
 int weft_publisher_flush(struct weft_publisher *publisher, uint64_t timeout_ns)
 {
-	topic_enter(publisher->topics);
-	return topic_leave(publisher->topics, flush(publisher, timeout_ns));
+	return weft__topic_enter_checked(publisher->topics)
+		       ?: topic_leave(publisher->topics, flush(publisher, timeout_ns));
 }
 
 int weft_publisher_flush_until(struct weft_publisher *publisher, uint64_t deadline_ns)
 {
-	topic_enter(publisher->topics);
-	return topic_leave(publisher->topics, flush(publisher, weft__topic_timeout(publisher->topics, deadline_ns)));
+	return weft__topic_enter_checked(publisher->topics)
+		       ?: topic_leave(publisher->topics,
+				      flush(publisher, weft__topic_timeout(publisher->topics, deadline_ns)));
 }
 
 uint64_t weft_publisher_id(const struct weft_publisher *publisher)

@@ -31,6 +31,14 @@ void weft__topic_enter_own(struct weft_topics *topics)
 	}
 }
 
+int weft__topic_enter_checked(struct weft_topics *topics)
+{
+	if (weft_worker_forked(topics->endpoint.worker))
+		return weft_set_error_static(WEFT_EFORK, "topics: the session belongs to the parent process");
+	topic_enter(topics);
+	return 0;
+}
+
 void weft_topics_opts_init(struct weft_topics_opts *opts, size_t size)
 {
 	const struct weft_topics_opts defaults = {.discovery_timeout_ns = TOPIC_DISCOVERY_NS,
@@ -245,9 +253,10 @@ static bool explain_recording(const struct topic_core *core)
 
 int weft_topics_drain(struct weft_topics *topics, uint64_t deadline_ns)
 {
-	int rc;
+	int rc = weft__topic_enter_checked(topics);
 
-	topic_enter(topics);
+	if (rc < 0)
+		return rc;
 	rc = drain(topics, deadline_ns);
 	if (rc == -WEFT_ETIMEDOUT && !explain_recording(&topics->endpoint.core))
 		weft_set_error_static(WEFT_ETIMEDOUT, "topics: a publisher is open, or a subscriber lacks messages");

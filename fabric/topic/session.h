@@ -71,6 +71,9 @@ static inline void topic_enter(struct weft_topics *topics)
 		weft__topic_enter_own(topics);
 }
 
+/* Outside the data path, in place of topic_enter. In a forked child it returns -WEFT_EFORK, and has not entered. */
+int weft__topic_enter_checked(struct weft_topics *topics);
+
 static inline int topic_leave(struct weft_topics *topics, int result)
 {
 	if (topics->own_node)

@@ -103,8 +103,7 @@ int weft_subscriber_open(struct weft_topics *topics, const char *pattern, const 
 		rc = weft_topics_open(NULL, NULL, NULL, &topics);
 	if (rc < 0)
 		return rc;
-	topic_enter(topics);
-	rc = topic_leave(topics, subscriber_open(topics, pattern, &full, out));
+	rc = weft__topic_enter_checked(topics) ?: topic_leave(topics, subscriber_open(topics, pattern, &full, out));
 	if (rc == 0)
 		(*out)->owns_session = owns_session;
 	else if (owns_session)
@@ -163,8 +162,8 @@ static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline
 
 int weft_subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline_ns)
 {
-	topic_enter(subscriber->topics);
-	return topic_leave(subscriber->topics, subscriber_sync(subscriber, deadline_ns));
+	return weft__topic_enter_checked(subscriber->topics)
+		       ?: topic_leave(subscriber->topics, subscriber_sync(subscriber, deadline_ns));
 }
 
 void weft__topic_subscriber_free(struct weft_subscriber *subscriber)

@@ -9,6 +9,7 @@
 #include <CUnit/CUnit.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 #include <weft/mesh.h>
 #include <weft/topic.h>
@@ -453,6 +454,67 @@ static void a_new_session_waits_for_a_subscriber_whose_worker_has_not_turned(voi
 	close_sides();
 }
 
+static void a_worker_that_turns_seldom_keeps_up_with_changing_subscriptions(void)
+{
+	enum { CHANGES = 200 };
+	struct weft_publisher *publisher;
+	unsigned int turns = 0;
+
+	open_sides();
+	subscribe(&sides[1], "t");
+	publisher = open_publisher("t", 1);
+	for (unsigned int i = 0; i < CHANGES / 2; i++) {
+		subscribe(&sides[2], "other");
+		weft_worker_poll(weft_node_worker(sides[2].node, 0));
+		weft_subscriber_close(&sides[2].subscriber);
+		weft_worker_poll(weft_node_worker(sides[2].node, 0));
+	}
+	subscribe(&sides[2], "t");
+	for (; turns < CHANGES && weft_publisher_subscribers(publisher) < 2; turns++) {
+		usleep(2000); /* so that each turn looks at the sockets */
+		turn();
+	}
+	CU_ASSERT(turns < CHANGES / 4);
+	OK(weft_publisher_close(&publisher));
+	close_sides();
+}
+
+static bool all_calls_fail(struct weft_topics *topics, struct weft_publisher *publisher,
+			   struct weft_subscriber *subscriber)
+{
+	return weft_subscriber_sync(subscriber, 0) == -WEFT_EFORK &&
+	       weft_publisher_wait(publisher, 1, 0) == -WEFT_EFORK &&
+	       weft_publisher_wait_until(publisher, 1, 0) == -WEFT_EFORK &&
+	       weft_publisher_flush(publisher, 0) == -WEFT_EFORK &&
+	       weft_publisher_flush_until(publisher, 0) == -WEFT_EFORK && weft_topics_drain(topics, 0) == -WEFT_EFORK &&
+	       weft_publisher_open(topics, "u", NULL, &publisher) == -WEFT_EFORK &&
+	       weft_subscriber_open(topics, "u", NULL, &subscriber) == -WEFT_EFORK;
+}
+
+static void calls_outside_the_data_path_fail_in_a_forked_child(void)
+{
+	struct weft_topics *blocking;
+
+	open_sides();
+	OK(weft_topics_open(NULL, NULL, &session_opts, &blocking));
+	for (int is_blocking = 0; is_blocking <= 1; is_blocking++) {
+		struct weft_topics *topics = is_blocking ? blocking : sides[0].topics;
+		struct weft_subscriber *subscriber;
+		struct weft_publisher *publisher;
+		int status;
+		pid_t child;
+
+		OK(weft_publisher_open(topics, "t", NULL, &publisher));
+		OK(weft_subscriber_open(topics, "other", NULL, &subscriber));
+		child = fork();
+		if (child == 0)
+			_exit(!all_calls_fail(topics, publisher, subscriber));
+		CU_ASSERT(waitpid(child, &status, 0) == child && status == 0);
+	}
+	close_sides();
+	OK(weft_topics_close(&blocking));
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -470,6 +532,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(sessions_lose_nothing_when_their_link_breaks),
 		SUITE_CASE(frames_from_another_user_than_the_sessions_are_dropped),
 		SUITE_CASE(a_new_session_waits_for_a_subscriber_whose_worker_has_not_turned),
+		SUITE_CASE(a_worker_that_turns_seldom_keeps_up_with_changing_subscriptions),
+		SUITE_CASE(calls_outside_the_data_path_fail_in_a_forked_child),
 	};
 	static char cluster[32];
 
