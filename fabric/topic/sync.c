@@ -314,22 +314,26 @@ void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *
 
 /* ---- frames ---- */
 
+/* At the limit, the oldest request gives way, since it is the likeliest to have been cancelled. Otherwise it is repeated. */
 static void receive_request(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t version,
 			    const char *pattern)
 {
-	unsigned int count = 0, from_peer = 0;
-	struct topic_sync *sync = NULL;
+	struct topic_sync *oldest = NULL, *sync;
+	unsigned int count = 0;
 
 	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
 		if (!SYNC(at)->requester)
 			continue;
 		if (SYNC(at)->requester == peer && SYNC(at)->requester_id == id)
 			return;
-		from_peer += SYNC(at)->requester == peer;
-		count++;
+		if (count++ == 0)
+			oldest = SYNC(at);
 	}
-	if (count < TOPIC_SYNC_PEERS_MAX && (!topic_is_session(peer) || from_peer < TOPIC_SYNC_SESSION_MAX))
-		sync = sync_new(core, pattern);
+	if (oldest && count == TOPIC_SYNC_PEERS_MAX) {
+		(void)reply(core, oldest->requester, oldest->requester_id, SYNC_BUSY, NULL);
+		sync_free(oldest);
+	}
+	sync = sync_new(core, pattern);
 	if (!sync) {
 		(void)reply(core, peer, id, SYNC_BUSY, NULL);
 		return;

@@ -16,8 +16,7 @@
 
 #define TOPIC_SYNC_MARGIN_NS UINT64_C(1000000000) /* that a hop waits longer than the next, which knows who is silent */
 #define TOPIC_SYNC_OWN_MAX 64u                    /* of a session's requests that run at once; the others queue */
-#define TOPIC_SYNC_PEERS_MAX 1024u                /* requests of peers; further ones are repeated later */
-#define TOPIC_SYNC_SESSION_MAX 256u               /* of those from one session, including any that it has cancelled */
+#define TOPIC_SYNC_PEERS_MAX 1024u                /* requests of peers, including those that they have cancelled */
 
 struct topic_sync {
 	struct weft_list link; /* in the core's list until it has finished */

@@ -323,7 +323,7 @@ static void requests_beyond_the_limits_are_confirmed_later(void)
 	close_cluster();
 }
 
-static void the_cancelled_requests_of_one_session_leave_room_for_others(void)
+static void cancelled_requests_give_way_to_others(void)
 {
 	open_cluster(3, 0);
 	subscribe();
@@ -332,7 +332,7 @@ static void the_cancelled_requests_of_one_session_leave_room_for_others(void)
 		begin();
 		run_for(SIM_STEP_NS);
 	}
-	CU_ASSERT_EQUAL(count_requests(&sim.hosts[0].bridge->core), TOPIC_SYNC_SESSION_MAX);
+	CU_ASSERT_EQUAL(count_requests(&sim.hosts[0].bridge->core), TOPIC_SYNC_PEERS_MAX);
 	CU_ASSERT_FATAL(weft__topic_sync_begin(SESSION(1), &requests[1]));
 	run_for(SHORT_NS);
 	CU_ASSERT(requests[1].sync->state == TOPIC_SYNC_FINISHED && requests[1].sync->result == TOPIC_SYNC_OK);
@@ -399,7 +399,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_weftd_with_rules_sends_no_wildcard),
 		SUITE_CASE(it_waits_for_the_shards),
 		SUITE_CASE(requests_beyond_the_limits_are_confirmed_later),
-		SUITE_CASE(the_cancelled_requests_of_one_session_leave_room_for_others),
+		SUITE_CASE(cancelled_requests_give_way_to_others),
 		SUITE_CASE(closing_the_subscriber_at_any_moment_leaves_no_request),
 		SUITE_CASE(nothing_is_missed_after_a_success_whatever_was_delayed),
 	};
