@@ -8,7 +8,8 @@ unsigned int weft_publisher_subscribers(struct weft_publisher *publisher)
 {
 	unsigned int count;
 
-	topic_enter(publisher->topics);
+	if (weft__topic_enter_checked(publisher->topics) < 0)
+		return 0;
 	count = weft__topic_stream_subscribers(publisher->stream);
 	topic_leave(publisher->topics, 0);
 	return count;

@@ -193,7 +193,7 @@ static bool concerns_subscriptions(const void *frame, size_t len_bytes)
 }
 
 /* True: the connection is still open, and the next frame should be read at once. */
-static bool read_frame(struct connection *connection, uint32_t events)
+static bool read_frame(struct connection *connection, uint32_t events, bool is_first)
 {
 	struct topic_endpoint *endpoint = connection->endpoint;
 	struct weft_fd_watch *watch = &connection->watch;
@@ -206,9 +206,10 @@ static bool read_frame(struct connection *connection, uint32_t events)
 		return false;
 	}
 	len = weft__topic_domain_read(watch->fd, endpoint->input, sizeof endpoint->input);
-	if (len < 0 && (errno == EAGAIN || errno == EINTR))
+	/* A hang-up waits for the next event, so that it does not overtake the peer's frames on the channel. */
+	if ((len < 0 && (errno == EAGAIN || errno == EINTR)) || (len <= 0 && !is_first))
 		return false;
-	reads_on = len > 0 && connection->first && !endpoint->bridge &&
+	reads_on = len > 0 && connection->first && !endpoint->bridge && !(events & EPOLLHUP) &&
 		   concerns_subscriptions(endpoint->input, (size_t)len);
 	endpoint->is_draining = events & EPOLLHUP;
 	if (len > 0 && connection->first)
@@ -232,7 +233,7 @@ static bool read_frame(struct connection *connection, uint32_t events)
 static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
 	(void)watch;
-	for (unsigned int i = 0; i < FRAMES_PER_EVENT && read_frame(user, events); i++)
+	for (unsigned int i = 0; i < FRAMES_PER_EVENT && read_frame(user, events, i == 0); i++)
 		continue;
 }
 

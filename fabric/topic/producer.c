@@ -61,7 +61,8 @@ static bool awaits_recorders(const struct weft_publisher *publisher)
 
 bool weft_publisher_awaits_recorders(struct weft_publisher *publisher)
 {
-	topic_enter(publisher->topics);
+	if (weft__topic_enter_checked(publisher->topics) < 0)
+		return false;
 	weft__topic_recordings_load(&publisher->topics->endpoint);
 	return topic_leave(publisher->topics, awaits_recorders(publisher));
 }

@@ -267,7 +267,8 @@ uint64_t weft_topics_pending(struct weft_topics *topics)
 {
 	uint64_t count = 0;
 
-	topic_enter(topics);
+	if (weft__topic_enter_checked(topics) < 0)
+		return 0;
 	WEFT_LIST_FOR_EACH(at, &topics->endpoint.core.streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 

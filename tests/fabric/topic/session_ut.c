@@ -462,7 +462,10 @@ static void a_worker_that_turns_seldom_keeps_up_with_changing_subscriptions(void
 
 	open_sides();
 	subscribe(&sides[1], "t");
-	publisher = open_publisher("t", 1);
+	subscribe(&sides[2], "t"); /* so that its links exist, which other threads set up */
+	publisher = open_publisher("t", 2);
+	weft_subscriber_close(&sides[2].subscriber);
+	UNTIL(weft_publisher_subscribers(publisher) == 1);
 	for (unsigned int i = 0; i < CHANGES / 2; i++) {
 		subscribe(&sides[2], "other");
 		weft_worker_poll(weft_node_worker(sides[2].node, 0));
@@ -482,7 +485,8 @@ static void a_worker_that_turns_seldom_keeps_up_with_changing_subscriptions(void
 static bool all_calls_fail(struct weft_topics *topics, struct weft_publisher *publisher,
 			   struct weft_subscriber *subscriber)
 {
-	return weft_subscriber_sync(subscriber, 0) == -WEFT_EFORK &&
+	return !weft_publisher_subscribers(publisher) && !weft_topics_pending(topics) &&
+	       !weft_publisher_awaits_recorders(publisher) && weft_subscriber_sync(subscriber, 0) == -WEFT_EFORK &&
 	       weft_publisher_wait(publisher, 1, 0) == -WEFT_EFORK &&
 	       weft_publisher_wait_until(publisher, 1, 0) == -WEFT_EFORK &&
 	       weft_publisher_flush(publisher, 0) == -WEFT_EFORK &&
