@@ -26,7 +26,8 @@ static struct side {
 	struct weft_trace_context trace; /* during the last message */
 } sides[SIDES];
 static struct weft_topics_opts session_opts;
-static unsigned int writables;
+static const struct weft_publisher *counted;
+static unsigned int writables; /* of that publisher */
 
 static void turn(void)
 {
@@ -79,8 +80,8 @@ static void subscribe(struct side *side, const char *pattern)
 
 static void count_writable(struct weft_publisher *publisher, void *user)
 {
-	(void)publisher, (void)user;
-	writables++;
+	(void)user;
+	writables += publisher == counted;
 }
 
 static struct weft_publisher *open_publisher(const char *topic, unsigned int subscribers)
@@ -133,7 +134,7 @@ static void a_stalled_topic_blocks_no_other_between_the_same_processes(void)
 	UNTIL(sides[1].messages == 10000);
 	CU_ASSERT_EQUAL(weft_publish(slow, "", 0), -WEFT_EAGAIN);
 	CU_ASSERT_EQUAL(weft_publisher_flush(slow, 0), -WEFT_ETIMEDOUT);
-	writables = 0;
+	counted = slow;
 	UNTIL(weft_subscriber_next(stalled, 0, &message) == 0);
 	UNTIL(writables == 1);
 	OK(weft_publish(slow, "", 0));
