@@ -36,11 +36,13 @@ struct connection {
 
 #define CONNECTION(at) WEFT_CONTAINER_OF(at, struct connection, link)
 
-/* ---- endpoint.c ---- */
+/* ---- connection.c ---- */
 
 void weft__topic_connection_close(struct connection *connection);
 /* Receives what is left in its sockets first. */
 void weft__topic_connection_drain_and_close(struct connection *connection);
+/* The callback of listen_timer. */
+void weft__topic_maintain_listeners(struct weft_timer *timer, void *user);
 
 /* ---- transport.c ---- */
 

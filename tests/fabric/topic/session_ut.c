@@ -3,7 +3,7 @@
  * Sessions on real nodes of one process, through the public API.
  */
 #include "link/table.h"
-#include "patience.h"
+#include "session_sides.h"
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
@@ -13,86 +13,6 @@
 #include <unistd.h>
 #include <weft/mesh.h>
 #include <weft/topic.h>
-
-#define OK(call) CU_ASSERT_EQUAL_FATAL(call, 0)
-#define UNTIL(condition) CU_ASSERT_FATAL(PATIENCE_UNTIL(turn(), condition))
-#define SIDES 3
-
-static struct side {
-	struct weft_node *node;
-	struct weft_topics *topics;
-	struct weft_subscriber *subscriber;
-	uint64_t messages, bytes, close_after;
-	struct weft_trace_context trace; /* during the last message */
-} sides[SIDES];
-static struct weft_topics_opts session_opts;
-static const struct weft_publisher *counted;
-static unsigned int writables; /* of that publisher */
-
-static void turn(void)
-{
-	for (unsigned int i = 0; i < SIDES; i++)
-		if (sides[i].node)
-			weft_worker_poll(weft_node_worker(sides[i].node, 0));
-}
-
-static void open_sides(void)
-{
-	struct weft_node_opts opts;
-
-	memset(sides, 0, sizeof sides);
-	weft_node_opts_init(&opts, sizeof opts);
-	opts.worker_count = 0;
-	for (struct side *side = sides; side < sides + SIDES; side++) {
-		OK(weft_node_open(&opts, &side->node));
-		OK(weft_topics_open(side->node, weft_node_worker(side->node, 0), &session_opts, &side->topics));
-	}
-}
-
-static void close_sides(void)
-{
-	for (struct side *side = sides; side < sides + SIDES; side++) {
-		weft_topics_close(&side->topics);
-		weft_node_close(&side->node);
-	}
-}
-
-static void count_message(const struct weft_topic_message *message, void *user)
-{
-	struct side *side = user;
-
-	CU_ASSERT(!message->missed && message->sequence == ++side->messages);
-	side->bytes += message->len_bytes;
-	weft_trace_current(&side->trace);
-	if (side->messages == side->close_after)
-		weft_subscriber_close(&side->subscriber);
-}
-
-static void subscribe(struct side *side, const char *pattern)
-{
-	struct weft_subscriber_opts opts;
-
-	weft_subscriber_opts_init(&opts, sizeof opts);
-	opts.on_message = count_message;
-	opts.user = side;
-	OK(weft_subscriber_open(side->topics, pattern, &opts, &side->subscriber));
-}
-
-static void count_writable(struct weft_publisher *publisher, void *user)
-{
-	(void)user;
-	writables += publisher == counted;
-}
-
-static struct weft_publisher *open_publisher(const char *topic, unsigned int subscribers)
-{
-	const struct weft_publisher_opts opts = {.size = sizeof opts, .on_writable = count_writable};
-	struct weft_publisher *publisher;
-
-	OK(weft_publisher_open(sides[0].topics, topic, &opts, &publisher));
-	UNTIL(weft_publisher_subscribers(publisher) == subscribers);
-	return publisher;
-}
 
 static void one_buffer_is_lent_to_all_subscribers(void)
 {
