@@ -155,7 +155,7 @@ def test_a_copy_and_a_removed_host_are_told_how_to_join(cluster: Cluster) -> Non
     cluster.kill(h2)
     weft(h1, "leave", "h2")
     cluster.start(h2)
-    said = weft(h2, *advice(await_hindrance(h2, "is revoked"), "repair"), status=4).stdout
+    said = weft(h2, *advice(await_hindrance(h2, "is revoked: run"), "repair"), status=4).stdout
     weft(h2, *advice(said, "leave"))
     cluster.start(h2)
     h2.await_cluster()

@@ -104,7 +104,7 @@ def test_lost_seeds_and_settings_are_replaced(cluster: Cluster) -> None:
 def test_a_revoked_host_joins_again(cluster: Cluster) -> None:
     hosts = h1, h2 = cluster.up(2, voters=1)
     cluster.pki("revoke", path_of(h2, "tls_dir") / "tls.crt", "--ca", path_of(h1, "tls_dir"))
-    said = weft(h2, *advice(await_hindrance(h2, "is revoked"), "repair"), status=4).stdout
+    said = weft(h2, *advice(await_hindrance(h2, "is revoked: run"), "repair"), status=4).stdout
     weft(h1, *advice(said, "leave"))
     weft(h2, *advice(weft(h2, "repair", status=4).stdout, "leave"))
     cluster.start(h2)
