@@ -151,6 +151,7 @@ def test_the_removal_of_a_host_that_missed_the_rules_spreads_only_if_they_permit
     edge.member.expect("the rules deny replicated data")
     cluster.network.block()
     late = cluster.join()
+    late.member.expect("weftd is ready")  # it serves reads while it still pulls the data
     cluster.stop(edge)
     assert names(core) == names(reader) == names(late) == ["kept"]
     core.run("weft", "state", "rm", "kept")
