@@ -144,7 +144,7 @@ static void ask_targets(struct topic_core *core, struct topic_sync *sync)
 		} else if (topic_is_gone(peer)) {
 			fail(sync, peer, (struct topic_blocker){0});
 			remove_target(sync, target);
-		} else if (!topic_is_away(peer) && (!target->is_sent || peer->member)) {
+		} else if (!topic_is_away(peer) && (!target->is_sent || !topic_is_session(peer))) {
 			out = topic_frame(core, TOPIC_SYNC, core->session_id + sync->number, target->version);
 			weft__encode_uint(&out, SYNC_REQUEST, 1);
 			weft__encode_text(&out, sync->pattern);
@@ -231,7 +231,7 @@ static bool reply(struct topic_core *core, struct topic_peer *peer, uint64_t id,
 	return topic_is_away(peer) || peer->transport->send_control(peer, out.buffer, out.len_bytes) == 0;
 }
 
-/* False: its reply has to wait for room, since a session does not ask again. */
+/* False: its reply has to wait for room in a session's socket. */
 static bool finish(struct topic_core *core, struct topic_sync *sync)
 {
 	if (sync->requester) {
@@ -314,11 +314,14 @@ void weft__topic_sync_on_move(struct topic_core *core, const struct topic_peer *
 
 /* ---- frames ---- */
 
-/* At the limit, the oldest request gives way, since it is the likeliest to have been cancelled. Otherwise it is repeated. */
+/*
+ * At the limit, the request in the middle is evicted, and is repeated unless it was cancelled. So a new request always gets in, and
+ * the older half can finish however many arrive.
+ */
 static void receive_request(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t version,
 			    const char *pattern)
 {
-	struct topic_sync *oldest = NULL, *sync;
+	struct topic_sync *middle = NULL, *sync;
 	unsigned int count = 0;
 
 	WEFT_LIST_FOR_EACH(at, &core->syncs.requests) {
@@ -326,12 +329,12 @@ static void receive_request(struct topic_core *core, struct topic_peer *peer, ui
 			continue;
 		if (SYNC(at)->requester == peer && SYNC(at)->requester_id == id)
 			return;
-		if (count++ == 0)
-			oldest = SYNC(at);
+		if (count++ == TOPIC_SYNC_PEERS_MAX / 2)
+			middle = SYNC(at);
 	}
-	if (oldest && count == TOPIC_SYNC_PEERS_MAX) {
-		(void)reply(core, oldest->requester, oldest->requester_id, SYNC_BUSY, NULL);
-		sync_free(oldest);
+	if (middle && count == TOPIC_SYNC_PEERS_MAX) {
+		(void)reply(core, middle->requester, middle->requester_id, SYNC_BUSY, NULL);
+		sync_free(middle);
 	}
 	sync = sync_new(core, pattern);
 	if (!sync) {

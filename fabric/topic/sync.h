@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
  * Confirms that a subscription has taken effect at all publishers. A request follows the interest, with its version. Each hop
- * replies once it has that version and the peers that it passes interest on to have replied. Between hosts, a request is repeated
- * until it is answered. A socket loses nothing, and repetitions would pile up for a program that polls slowly.
+ * replies once it has that version and the peers that it passes interest on to have replied. A request to a weftd is repeated
+ * until it is answered. One to a session is not, since repetitions would pile up for a program that polls slowly.
  *
  * A stopped program must not fail the requests of other applications. So a session's status has the filter of its publishers'
  * topics, and a session whose filter does not match is not asked. Before it opens a matching publisher, it sends the new filter

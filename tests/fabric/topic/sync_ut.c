@@ -341,6 +341,49 @@ static void cancelled_requests_give_way_to_others(void)
 	close_cluster();
 }
 
+/* If every request could be evicted, those that take long would displace each other and none would finish. */
+static void the_oldest_requests_are_not_evicted(void)
+{
+	const struct topic_core *bridge;
+	uint64_t oldest_id;
+
+	open_cluster(3, 0);
+	bridge = &sim.hosts[0].bridge->core;
+	subscribe();
+	sim.hosts[0].bridge->core.is_starting = true;
+	begin();
+	run_for(2 * SIM_STEP_NS);
+	CU_ASSERT_EQUAL_FATAL(count_requests(bridge), 1);
+	oldest_id = WEFT_CONTAINER_OF(bridge->syncs.requests.next, struct topic_sync, link)->requester_id;
+	for (unsigned int i = 0; i < 2 * TOPIC_SYNC_PEERS_MAX; i++) {
+		begin();
+		weft__topic_poll(CLIENT);
+	}
+	run_for(2 * SIM_STEP_NS);
+	CU_ASSERT_EQUAL_FATAL(count_requests(bridge), TOPIC_SYNC_PEERS_MAX);
+	CU_ASSERT_EQUAL(WEFT_CONTAINER_OF(bridge->syncs.requests.next, struct topic_sync, link)->requester_id,
+			oldest_id);
+	close_cluster();
+}
+
+/* As when weftd evicts it while the session's socket is full. */
+static void a_request_that_weftd_drops_without_a_reply_is_repeated(void)
+{
+	struct sim_host *host = &sim.hosts[0];
+
+	open_cluster(3, 0);
+	subscribe();
+	host->bridge->core.is_starting = true;
+	begin();
+	run_for(SHORT_NS);
+	CU_ASSERT_EQUAL(count_requests(&host->bridge->core), 1);
+	weft__topic_sync_on_move(&host->bridge->core, &host->to_session.peer, NULL);
+	CU_ASSERT_EQUAL(count_requests(&host->bridge->core), 0);
+	host->bridge->core.is_starting = false;
+	CU_ASSERT(succeeds_within(2 * TOPIC_HEARTBEAT_NS));
+	close_cluster();
+}
+
 static void closing_the_subscriber_at_any_moment_leaves_no_request(void)
 {
 	open_cluster(3, 0);
@@ -400,6 +443,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(it_waits_for_the_shards),
 		SUITE_CASE(requests_beyond_the_limits_are_confirmed_later),
 		SUITE_CASE(cancelled_requests_give_way_to_others),
+		SUITE_CASE(the_oldest_requests_are_not_evicted),
+		SUITE_CASE(a_request_that_weftd_drops_without_a_reply_is_repeated),
 		SUITE_CASE(closing_the_subscriber_at_any_moment_leaves_no_request),
 		SUITE_CASE(nothing_is_missed_after_a_success_whatever_was_delayed),
 	};
