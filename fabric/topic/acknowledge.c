@@ -2,6 +2,7 @@
 /*
  * Acknowledgements: what the receiving side of a hop tells its upstream and when, and what that does with them.
  */
+#include "topic/required.h"
 #include "topic/restart.h"
 
 #include <weft/hash.h>
@@ -105,7 +106,8 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	const struct topic_route route = {stream->upstream, stream->offer.data_worker, 0, topic_has_priority(stream)};
 	struct weft__encoder out = topic_frame(core, TOPIC_ACK, stream->id, ack->acked);
 	unsigned int flags = TOPIC_ACK_BLOCKS | ack->refusal;
-	bool is_adaptable = weft__topic_is_adaptable(stream);
+	unsigned int more_flags = (weft__topic_is_adaptable(stream) ? TOPIC_ACK_ADAPTS : 0) |
+				  (stream->was_required ? TOPIC_ACK_REQUIRED_END : 0);
 
 	flags |= route.peer->transport->send_packet ? TOPIC_ACK_RELAYS : 0;
 	flags |= ack->uses_trees ? TOPIC_ACK_IN_TREES : 0;
@@ -123,10 +125,12 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	weft__encode_text(&out, blocker->host);
 	weft__encode_uint(&out, flags, 1);
 	weft__encode_uint(&out, core->data_worker, 1);
-	if (ack->receipts_hash || is_adaptable)
+	if (ack->receipts_hash || more_flags)
 		weft__topic_receipts_encode(stream, &out);
-	if (is_adaptable)
-		weft__encode_uint(&out, TOPIC_ACK_ADAPTS, 1);
+	if (more_flags)
+		weft__encode_uint(&out, more_flags, 1);
+	if (stream->was_required)
+		weft__encode_uint(&out, weft__topic_required_end(stream), 8);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
@@ -293,7 +297,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
 	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
 	struct received_ack fields = {0};
-	uint64_t seek;
+	uint64_t seek, more_flags;
 
 	if (!decode_ack(in, &fields))
 		return false;
@@ -335,7 +339,10 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->depth = fields.ack.depth;
 	reader->blocker = fields.blocker;
 	weft__topic_receipts_receive(reader, in);
-	reader->is_adaptable = in->left_bytes && weft__decode_uint(in, 1) & TOPIC_ACK_ADAPTS;
+	more_flags = in->left_bytes ? weft__decode_uint(in, 1) : 0;
+	reader->is_adaptable = more_flags & TOPIC_ACK_ADAPTS;
+	reader->tells_required_end = more_flags & TOPIC_ACK_REQUIRED_END;
+	weft__topic_required_on_ack(reader, reader->tells_required_end ? weft__decode_uint(in, 8) : 0);
 	reader->unacked_frames = 0;
 	if (peer->window.unacked_bytes >= TOPIC_PEER_WINDOW_BYTES)
 		weft__topic_writable(core);

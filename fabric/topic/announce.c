@@ -108,6 +108,8 @@ void weft__topic_interest_set(struct topic_core *core, struct topic_interest *in
 			if (GROUP(at)->zone == TOPIC_ZONE_HOSTS && !others && !before)
 				weft__topic_outage_on_pattern(core, interest->node->name);
 		}
+	if (interest->peer)
+		core->required_interests += (demand == TOPIC_DEMAND_REQUIRED) - (before == TOPIC_DEMAND_REQUIRED);
 	interest->demand = demand;
 	core->is_interest_stale = true;
 }

@@ -5,9 +5,11 @@
 #include "topic/connection.h"
 
 #include "topic/bridge.h"
+#include "topic/required.h"
 
 #include <errno.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 #include <weft/os.h>
 
@@ -188,6 +190,21 @@ static bool concerns_subscriptions(const void *frame, size_t len_bytes)
 	return type == TOPIC_INTEREST || type == TOPIC_CHANGES || type == TOPIC_STATUS || type == TOPIC_SYNC;
 }
 
+/* A reader whose acknowledgement on the channel may have to go ahead of the frames in the socket, or NULL: see required.h. */
+static const struct topic_reader *awaited_reader(const struct connection *connection)
+{
+	if (!connection->first || connection->first->peer.medium == TOPIC_VIA_SOCKET)
+		return NULL;
+	return weft__topic_required_behind(&connection->endpoint->core, &connection->first->peer);
+}
+
+/* True: the socket has only frames that arrived after the latest event. They are for the next one. */
+static bool defer_frames(struct connection *connection)
+{
+	return connection->seen_bytes <= 0 && ioctl(connection->watch.fd, FIONREAD, &connection->seen_bytes) == 0 &&
+	       connection->seen_bytes > 0;
+}
+
 /* True: the connection is still open, and the next frame should be read at once. */
 static bool read_frame(struct connection *connection, uint32_t events, bool is_first)
 {
@@ -202,6 +219,7 @@ static bool read_frame(struct connection *connection, uint32_t events, bool is_f
 		return false;
 	}
 	len = weft__topic_domain_read(watch->fd, endpoint->input, sizeof endpoint->input);
+	connection->seen_bytes = len > 0 && len < connection->seen_bytes ? connection->seen_bytes - (int)len : 0;
 	/* A hang-up waits for the next event, so that it does not overtake the peer's frames on the channel. */
 	if ((len < 0 && (errno == EAGAIN || errno == EINTR)) || (len <= 0 && !is_first))
 		return false;
@@ -228,9 +246,15 @@ static bool read_frame(struct connection *connection, uint32_t events, bool is_f
 
 static void on_readable(struct weft_fd_watch *watch, uint32_t events, void *user)
 {
+	const struct topic_reader *awaited = awaited_reader(user);
+	/* An acknowledgement from version 0.4.0 or older would hide a loss if it went ahead. */
+	bool may_defer = awaited && awaited->tells_required_end;
+	unsigned int limit = awaited && !may_defer ? 1 : FRAMES_PER_EVENT;
+
 	(void)watch;
-	for (unsigned int i = 0; i < FRAMES_PER_EVENT && read_frame(user, events, i == 0); i++)
-		continue;
+	for (unsigned int i = 0; i < limit; i++)
+		if ((may_defer && defer_frames(user)) || !read_frame(user, events, i == 0))
+			break;
 }
 
 /* Takes fd. slot: as in struct connection. */

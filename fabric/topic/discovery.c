@@ -207,6 +207,7 @@ static void read_socket(struct connection *connection, bool has_hung_up)
 	struct topic_endpoint *endpoint = connection->endpoint;
 	int queued_bytes = 0; /* a sync relies on our reading all of these */
 
+	connection->seen_bytes = 0;
 	(void)ioctl(connection->watch.fd, FIONREAD, &queued_bytes);
 	for (unsigned int i = 0; i < FRAMES_MAX || queued_bytes > 0; i++) {
 		ssize_t len = weft__topic_domain_read(connection->watch.fd, endpoint->input, sizeof endpoint->input);

@@ -7,23 +7,25 @@
 
 #include <stdint.h>
 
-#define TOPIC_OFFER_PRIORITY 1u  /* in the flags that may end an offer */
-#define TOPIC_OFFER_BLOCKS 2u    /* the sender lends blocks, and knows data workers */
-#define TOPIC_OFFER_LAZY 4u      /* the publisher asks when it waits for an acknowledgement */
-#define TOPIC_OFFER_CLOSED 8u    /* the publisher has closed, even if the end is withheld */
-#define TOPIC_OFFER_SCALED 16u   /* see scaling.c */
-#define TOPIC_OFFER_BURSTY 32u   /* it may arrive in aggregates: see scaling.c */
-#define TOPIC_OFFER_ADAPTIVE 64u /* its scaled window follows the commits: see scaling.c */
-#define TOPIC_ACK_BLOCKS 1u      /* in the flags that may end an acknowledgement */
+#define TOPIC_OFFER_PRIORITY 1u   /* in the flags that may end an offer */
+#define TOPIC_OFFER_BLOCKS 2u     /* the sender lends blocks, and knows data workers */
+#define TOPIC_OFFER_LAZY 4u       /* the publisher asks when it waits for an acknowledgement */
+#define TOPIC_OFFER_CLOSED 8u     /* the publisher has closed, even if the end is withheld */
+#define TOPIC_OFFER_SCALED 16u    /* see scaling.c */
+#define TOPIC_OFFER_BURSTY 32u    /* it may arrive in aggregates: see scaling.c */
+#define TOPIC_OFFER_ADAPTIVE 64u  /* its scaled window follows the commits: see scaling.c */
+#define TOPIC_OFFER_REQUIRED 128u /* the receiver has announced a required interest in it */
+#define TOPIC_ACK_BLOCKS 1u       /* in the flags that may end an acknowledgement */
 #define TOPIC_ACK_INCOMPLETE 2u
-#define TOPIC_ACK_UNREACHED 4u /* a host with subscribers has not heard of the stream */
-#define TOPIC_ACK_REFUSED 8u   /* a later hop has no room for it */
-#define TOPIC_ACK_SCALABLE 16u /* this hop and the later ones know TOPIC_OFFER_SCALED */
-#define TOPIC_ACK_RELAYS 32u   /* this host can join trees, and takes aggregates and slices of any length */
-#define TOPIC_ACK_IN_TREES 64u /* this host is a member of the stream's trees, or their origin */
-#define TOPIC_ACK_ABSORBS 128u /* see weft__topic_absorbs_bursts */
-#define TOPIC_ACK_ADAPTS 1u    /* in the flags after the receipts: see weft__topic_is_adaptable */
-#define TOPIC_STATUS_QUERY 1u  /* in the flags of a status: reply with yours */
+#define TOPIC_ACK_UNREACHED 4u    /* a host with subscribers has not heard of the stream */
+#define TOPIC_ACK_REFUSED 8u      /* a later hop has no room for it */
+#define TOPIC_ACK_SCALABLE 16u    /* this hop and the later ones know TOPIC_OFFER_SCALED */
+#define TOPIC_ACK_RELAYS 32u      /* this host can join trees, and takes aggregates and slices of any length */
+#define TOPIC_ACK_IN_TREES 64u    /* this host is a member of the stream's trees, or their origin */
+#define TOPIC_ACK_ABSORBS 128u    /* see weft__topic_absorbs_bursts */
+#define TOPIC_ACK_ADAPTS 1u       /* in the flags after the receipts: see weft__topic_is_adaptable */
+#define TOPIC_ACK_REQUIRED_END 2u /* in the same flags: see required.h */
+#define TOPIC_STATUS_QUERY 1u     /* in the flags of a status: reply with yours */
 #define TOPIC_STATUS_COMPLETE 2u
 #define TOPIC_STATUS_LOST_BRIDGE 4u
 #define TOPIC_STATUS_STARTING 8u

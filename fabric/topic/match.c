@@ -3,6 +3,7 @@
  * Gives streams their readers, when a stream or an interest comes or changes.
  */
 #include "topic/linger.h"
+#include "topic/required.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -77,7 +78,7 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 	/* After a timeout the subscriber may still be there, and the history may repair the loss. */
 	if (demand != TOPIC_DEMAND_REQUIRED && !topic_is_timed_out(peer))
 		weft__topic_reader_abandon(reader);
-	reader->is_required = demand == TOPIC_DEMAND_REQUIRED;
+	weft__topic_reader_set_required(reader, demand == TOPIC_DEMAND_REQUIRED);
 	if (!is_new && (reader->is_blocking || reader->is_overrun) == (demand >= TOPIC_DEMAND_BLOCKING) &&
 	    reader->is_closing == !demand)
 		return;

@@ -4,6 +4,7 @@
  */
 #include "topic/barrier.h"
 #include "topic/loss.h"
+#include "topic/required.h"
 #include "topic/restart.h"
 
 #include <weft/problem.h>
@@ -160,6 +161,8 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 		if (!tombstone)
 			core->full_since_ns = WEFT_NEVER;
 		set_up(core, stream, start, &offer, tombstone);
+		if (offer.flags & TOPIC_OFFER_REQUIRED)
+			weft__topic_required_on_open(core, stream, peer);
 	}
 	is_flush = offer.flush_end > stream->publish.flush_end; /* and not a heartbeat, which wants an answer at once */
 	stream->flags = (uint8_t)((stream->flags & ~TOPIC_OFFER_LAZY) |

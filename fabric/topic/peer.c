@@ -12,6 +12,7 @@
  */
 #include "topic/barrier.h"
 #include "topic/loss.h"
+#include "topic/required.h"
 #include "topic/restart.h"
 #include "topic/sync.h"
 

@@ -161,8 +161,6 @@ struct topic_reader *weft__topic_reader_open(struct topic_stream *stream);
 struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, const struct topic_peer *peer);
 /* The first message that a peer's subscribers may lack. */
 uint64_t weft__topic_reader_first_owed(const struct topic_reader *reader);
-/* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
-void weft__topic_reader_abandon(const struct topic_reader *reader);
 void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader);
 /* Fetches the stream again from sequence, if the queue starts later and there is an upstream. */
 void weft__topic_stream_rewind(struct topic_stream *stream, uint64_t sequence);

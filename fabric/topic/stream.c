@@ -88,14 +88,6 @@ uint64_t weft__topic_reader_first_owed(const struct topic_reader *reader)
 	return reader->has_answered ? topic_max(reader->acked, reader->start) : 1;
 }
 
-void weft__topic_reader_abandon(const struct topic_reader *reader)
-{
-	uint64_t first = topic_max(reader->acked, reader->start);
-
-	if (reader->is_required && first < topic_head(reader->stream))
-		reader->stream->owed = topic_max(reader->stream->owed, first);
-}
-
 void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader)
 {
 	weft__topic_trees_drop(core, reader);

@@ -202,6 +202,7 @@ struct topic_stream {
 	uint64_t end;           /* after the last message; 0 while the publisher is open */
 	uint64_t hold;          /* messages from here on may not be dropped; a lower bound */
 	uint64_t owed;          /* blocking subscribers may lack this message for good; 0: none */
+	uint64_t required_end;  /* the first message that its last required subscriber lacks; 0: none has ended */
 	uint64_t polled_end;    /* end, if next was there in the last poll; else 0 */
 	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
 	uint64_t opened_ns, ended_ns;
@@ -209,7 +210,8 @@ struct topic_stream {
 	struct weft_list readers;
 	unsigned int readers_opened;
 	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;
-	bool is_in_will; /* the session's saved will covers it */
+	bool was_required; /* by a subscriber or by upstream, so its acknowledgements have required_end */
+	bool is_in_will;   /* the session's saved will covers it */
 	struct topic_node *node;
 	struct weft_hash_node by_id;
 

@@ -3,6 +3,7 @@
  * Subscriptions: readers that hand messages, and reports of missed ones, to the application.
  */
 #include "topic/barrier.h"
+#include "topic/required.h"
 #include "topic/restart.h"
 #include "topic/run.h"
 #include "topic/sync.h"
@@ -40,7 +41,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	reader->subscribers = subscription->replicas ?: 1;
 	reader->depth = subscription->depth;
 	reader->is_blocking = !subscription->depth;
-	reader->is_required = subscription->is_required;
+	weft__topic_reader_set_required(reader, subscription->is_required);
 	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
 	if (core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns)
 		reader->start = 1;

@@ -251,7 +251,8 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	weft__encode_uint(&out, is_end_withheld(reader) ? 0 : stream->end, 8);
 	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
 	weft__encode_text(&out, stream->topic);
-	weft__encode_uint(&out, TOPIC_OFFER_BLOCKS | stream->flags, 1);
+	weft__encode_uint(&out, TOPIC_OFFER_BLOCKS | stream->flags | (reader->is_required ? TOPIC_OFFER_REQUIRED : 0),
+			  1);
 	weft__encode_uint(&out, stream->block_limit_ns, 8);
 	weft__encode_uint(&out, stream->publish.flush_end, 8);
 	weft__encode_uint(&out, core->data_worker, 1);

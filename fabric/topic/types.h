@@ -247,7 +247,7 @@ struct topic_reader {
 	uint64_t received, window; /* the first message that has not arrived, and the first of the current window */
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
-	bool is_offer_due, is_closing;
+	bool is_offer_due, is_closing, tells_required_end;
 	bool has_answered, accepts_blocks, is_scalable, is_adaptable, absorbs_bursts;
 	enum { TOPIC_NOT_REFUSED, TOPIC_REFUSED_BY_PEER, TOPIC_REFUSED_BEYOND } refusal; /* for lack of room */
 	uint8_t data_worker;                                                             /* as in topic_route */
@@ -257,6 +257,7 @@ struct topic_reader {
 	struct topic_blocker blocker;    /* behind a bridge or a host */
 	uint64_t owed_end;               /* the head when it began to block again; 0: it has not */
 	uint64_t owed_downstream;        /* the peer's weft__topic_stream_owed */
+	uint64_t required_end;           /* of the peer's stream */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
 	struct topic_restarts restarts;
 	struct topic_reader_tree tree;
@@ -460,9 +461,10 @@ struct topic_core {
 	struct weft_hash_table relays; /* by the id of their trees */
 	struct topic_stream *last;     /* that received a frame */
 	unsigned int host_count;
-	uint32_t lent_blocks; /* of all hosts */
-	bool has_undelivered; /* a stream that was published here has finished with messages owed */
-	bool has_denied;      /* or while it was denied */
+	uint32_t lent_blocks;   /* of all hosts */
+	int required_interests; /* of peers */
+	bool has_undelivered;   /* a stream that was published here has finished with messages owed */
+	bool has_denied;        /* or while it was denied */
 	bool has_lost_bridge;
 	unsigned int silent_bridges; /* that have not answered this session at all within the grace time */
 	bool is_starting;            /* a bridge that may not know all subscriptions of other hosts yet */

@@ -3,6 +3,7 @@ weft_unit_test(protocol_ut fabric SOURCES protocol_net.c protocol_world.c LABELS
 target_include_directories(protocol_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(session_ut fabric SOURCES session_sides.c LABELS threaded)
 target_include_directories(session_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(slow_polling_ut fabric SOURCES session_sides.c LABELS threaded)
 weft_unit_test(index_ut fabric LABELS sequential)
 target_include_directories(index_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(peer_ut fabric SOURCES protocol_net.c protocol_world.c LABELS sequential)
@@ -45,3 +46,5 @@ weft_unit_test(resubscribe_ut fabric SOURCES cluster_sim.c LABELS sequential sim
 target_include_directories(resubscribe_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(sync_ut fabric SOURCES cluster_sim.c request_sim.c LABELS sequential simulation)
 target_include_directories(sync_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(required_ut fabric SOURCES cluster_sim.c request_sim.c LABELS sequential)
+target_include_directories(required_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

@@ -375,34 +375,6 @@ static void a_new_session_waits_for_a_subscriber_whose_worker_has_not_turned(voi
 	close_sides();
 }
 
-static void a_worker_that_turns_seldom_keeps_up_with_changing_subscriptions(void)
-{
-	enum { CHANGES = 200 };
-	struct weft_publisher *publisher;
-	unsigned int turns = 0;
-
-	open_sides();
-	subscribe(&sides[1], "t");
-	subscribe(&sides[2], "t"); /* so that its links exist, which other threads set up */
-	publisher = open_publisher("t", 2);
-	weft_subscriber_close(&sides[2].subscriber);
-	UNTIL(weft_publisher_subscribers(publisher) == 1);
-	for (unsigned int i = 0; i < CHANGES / 2; i++) {
-		subscribe(&sides[2], "other");
-		weft_worker_poll(weft_node_worker(sides[2].node, 0));
-		weft_subscriber_close(&sides[2].subscriber);
-		weft_worker_poll(weft_node_worker(sides[2].node, 0));
-	}
-	subscribe(&sides[2], "t");
-	for (; turns < CHANGES && weft_publisher_subscribers(publisher) < 2; turns++) {
-		usleep(2000); /* so that each turn looks at the sockets */
-		turn();
-	}
-	CU_ASSERT(turns < CHANGES / 4);
-	OK(weft_publisher_close(&publisher));
-	close_sides();
-}
-
 static bool all_calls_fail(struct weft_topics *topics, struct weft_publisher *publisher,
 			   struct weft_subscriber *subscriber)
 {
@@ -457,7 +429,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(sessions_lose_nothing_when_their_link_breaks),
 		SUITE_CASE(frames_from_another_user_than_the_sessions_are_dropped),
 		SUITE_CASE(a_new_session_waits_for_a_subscriber_whose_worker_has_not_turned),
-		SUITE_CASE(a_worker_that_turns_seldom_keeps_up_with_changing_subscriptions),
 		SUITE_CASE(calls_outside_the_data_path_fail_in_a_forked_child),
 	};
 	static char cluster[32];

@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The end of a required subscriber on another host, on a simulated cluster (request_sim.h).
+ */
+#include "request_sim.h"
+#include "suite.h"
+
+#include <CUnit/CUnit.h>
+
+#define SETTLE_NS (2000 * SIM_MS)
+
+static void subscribe_required(void)
+{
+	inbox = (struct topic_subscription){.pattern = "reply", .is_required = true};
+	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &inbox));
+	weft__topic_poll(CLIENT);
+}
+
+/* A dropping subscriber stays if it has a depth. */
+static void open_with_required_subscriber(struct topic_subscription *other)
+{
+	open_cluster(3, 0);
+	CU_ASSERT_FATAL(!other->depth || weft__topic_subscribe(CLIENT, other));
+	subscribe_required();
+	run_for(SETTLE_NS);
+	publish(1);
+	run_for(SETTLE_NS);
+	CU_ASSERT_EQUAL(replies, 1);
+}
+
+static void finish(struct topic_subscription *other)
+{
+	if (other->depth)
+		weft__topic_unsubscribe(CLIENT, other);
+	if (!*inbox.pattern)
+		subscribe();
+	close_cluster();
+}
+
+static void messages_on_their_way_are_reported_however_late_the_removal_is(void)
+{
+	for (unsigned int run = 0; run < 2 * 2 * 4; run++) {
+		struct topic_subscription other = {.pattern = "reply", .depth = run & 1};
+		bool is_behind = run & 2;
+
+		open_with_required_subscriber(&other);
+		sim.delays_interest = (enum sim_hop)(run / 4);
+		if (is_behind)
+			publish(1);
+		unsubscribe();
+		run_for(SETTLE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), is_behind ? 2 : 0);
+		sim.delays_interest = SIM_NO_HOP;
+		run_for(SETTLE_NS);
+		publish(1);
+		run_for(SETTLE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), is_behind ? 2 : 0);
+		finish(&other);
+	}
+}
+
+static void a_publisher_whose_offer_was_on_its_way_is_told_too(void)
+{
+	for (enum sim_hop hop = SIM_NO_HOP; hop <= SIM_TO_SESSION; hop++) {
+		struct topic_subscription other = {0};
+		struct topic_stream *stream;
+
+		open_with_required_subscriber(&other);
+		sim.delays_interest = hop;
+		CU_ASSERT_FATAL(weft__topic_publisher_open(SESSION(1), "reply", &stream) == 0);
+		CU_ASSERT(weft__topic_publish(SESSION(1), stream, "x", 1, NULL) == 0);
+		unsubscribe();
+		run_for(SETTLE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(stream), 1);
+		weft__topic_publisher_close(SESSION(1), stream);
+		sim.delays_interest = SIM_NO_HOP;
+		finish(&other);
+	}
+}
+
+static void an_earlier_end_is_not_blamed_on_a_new_subscriber(void)
+{
+	for (unsigned int run = 0; run < 2 * 8; run++) {
+		struct topic_subscription other = {.pattern = "reply", .depth = run & 1};
+
+		open_with_required_subscriber(&other);
+		unsubscribe();
+		run_for(SETTLE_NS);
+		for (unsigned int step = 0; step < 20; step++) {
+			if (step == 8 + run / 2)
+				subscribe_required();
+			publish(1);
+			run_for(SIM_STEP_NS);
+		}
+		run_for(SETTLE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 0);
+		finish(&other);
+	}
+}
+
+int main(int argc, char **argv)
+{
+	static const struct suite_case cases[] = {
+		SUITE_CASE(messages_on_their_way_are_reported_however_late_the_removal_is),
+		SUITE_CASE(a_publisher_whose_offer_was_on_its_way_is_told_too),
+		SUITE_CASE(an_earlier_end_is_not_blamed_on_a_new_subscriber),
+	};
+
+	return suite_main("required subscribers", cases, SUITE_COUNT(cases), argc, argv);
+}
