@@ -76,8 +76,10 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 	if (reader->refusal == TOPIC_REFUSED_BY_PEER)
 		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
 	/* After a timeout the subscriber may still be there, and the history may repair the loss. */
-	if (demand != TOPIC_DEMAND_REQUIRED && !topic_is_timed_out(peer))
+	if (reader->is_required && demand != TOPIC_DEMAND_REQUIRED && !topic_is_timed_out(peer)) {
 		weft__topic_reader_abandon(reader);
+		topic_touch(core, stream);
+	}
 	weft__topic_reader_set_required(reader, demand == TOPIC_DEMAND_REQUIRED);
 	if (!is_new && (reader->is_blocking || reader->is_overrun) == (demand >= TOPIC_DEMAND_BLOCKING) &&
 	    reader->is_closing == !demand)

@@ -22,6 +22,8 @@ static void tell_upstream(const struct topic_reader *ended, uint64_t end)
 		if (TOPIC_READER(at) != ended && TOPIC_READER(at)->is_required && !TOPIC_READER(at)->required_end)
 			return;
 	ended->stream->required_end = topic_max(end, ended->start);
+	if (ended->stream->upstream)
+		topic_request_ack(ended->stream, TOPIC_ACK_NOW);
 }
 
 void weft__topic_reader_abandon(const struct topic_reader *reader)
@@ -91,6 +93,17 @@ void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end)
 		tell_upstream(reader, end);
 	} else {
 		reader->stream->required_end = 0;
+	}
+}
+
+void weft__topic_required_acknowledge(struct topic_core *core)
+{
+	WEFT_LIST_FOR_EACH(at, &core->dirty) {
+		struct topic_stream *stream = WEFT_CONTAINER_OF(at, struct topic_stream, in_dirty);
+
+		if (stream->required_end && stream->ack.urgency == TOPIC_ACK_NOW &&
+		    stream->state == TOPIC_STREAM_RECEIVING && !topic_is_away(stream->upstream))
+			weft__topic_acknowledge(core, stream);
 	}
 }
 

@@ -21,6 +21,8 @@ void weft__topic_required_on_open(struct topic_core *core, struct topic_stream *
 				  const struct topic_peer *upstream);
 /* end: the peer's required_end. */
 void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end);
+/* On a bridge, before it announces a removal. */
+void weft__topic_required_acknowledge(struct topic_core *core);
 /* A reader for which the removal of the peer's interest would report a loss now, or NULL. */
 const struct topic_reader *weft__topic_required_behind(const struct topic_core *core, const struct topic_peer *peer);
 

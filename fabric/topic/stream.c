@@ -5,6 +5,7 @@
 #include "topic/barrier.h"
 #include "topic/linger.h"
 #include "topic/loss.h"
+#include "topic/required.h"
 #include "topic/sync.h"
 
 #define IDLE_STREAMS_MAX 16384u
@@ -463,6 +464,8 @@ unsigned int weft__topic_poll(struct topic_core *core)
 		weft__topic_writable(core);
 		weft__topic_peers_poll(core);
 	}
+	if (core->is_interest_stale && core->is_bridge)
+		weft__topic_required_acknowledge(core);
 	if (core->is_interest_stale || core->is_interest_due)
 		weft__topic_interest_poll(core);
 	if (core->are_closes_due)

@@ -245,14 +245,15 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 {
 	const struct topic_stream *stream = reader->stream;
 	uint64_t start = topic_max(reader->start, topic_min(reader->acked, stream->next));
+	/* A restarted peer may not know the subscriber of an inherited interest yet. */
+	unsigned int required = reader->is_required && !topic_is_recovering(reader->peer) ? TOPIC_OFFER_REQUIRED : 0;
 	struct weft__encoder out = topic_frame(core, TOPIC_OFFER, stream->id, start);
 
 	weft__encode_uint(&out, reader->base == UINT64_MAX ? UINT64_MAX : reader->cursor, 8);
 	weft__encode_uint(&out, is_end_withheld(reader) ? 0 : stream->end, 8);
 	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
 	weft__encode_text(&out, stream->topic);
-	weft__encode_uint(&out, TOPIC_OFFER_BLOCKS | stream->flags | (reader->is_required ? TOPIC_OFFER_REQUIRED : 0),
-			  1);
+	weft__encode_uint(&out, TOPIC_OFFER_BLOCKS | stream->flags | required, 1);
 	weft__encode_uint(&out, stream->block_limit_ns, 8);
 	weft__encode_uint(&out, stream->publish.flush_end, 8);
 	weft__encode_uint(&out, core->data_worker, 1);

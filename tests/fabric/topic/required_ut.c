@@ -78,6 +78,43 @@ static void a_publisher_whose_offer_was_on_its_way_is_told_too(void)
 	}
 }
 
+static void closing_right_after_the_last_message_is_no_loss(void)
+{
+	for (unsigned int run = 0; run < 2 * 4; run++) {
+		struct topic_subscription other = {.pattern = "reply", .depth = run & 1};
+
+		open_with_required_subscriber(&other);
+		for (unsigned int i = 0; i < 3; i++)
+			publish(1);
+		while (replies < 4 && sim.now_ns < 60000 * SIM_MS)
+			run_for(SIM_STEP_NS);
+		run_for(run / 2 * SIM_STEP_NS);
+		unsubscribe();
+		run_for(SETTLE_NS);
+		CU_ASSERT(replies == 4 && weft__topic_stream_owed(publishers[1]) == 0);
+		finish(&other);
+	}
+}
+
+static void a_restart_of_either_weftd_is_not_taken_for_its_end(void)
+{
+	for (unsigned int run = 0; run < 2 * 2; run++) {
+		struct topic_subscription other = {0};
+
+		open_with_required_subscriber(&other);
+		sim_kill(run & 1);
+		publish(1);
+		run_for(100 * SIM_MS);
+		sim.delays_interest = run & 2 ? SIM_TO_HOST : SIM_NO_HOP;
+		sim_start(run & 1);
+		run_for(500 * SIM_MS);
+		sim.delays_interest = SIM_NO_HOP;
+		run_for(2 * TOPIC_GRACE_NS);
+		CU_ASSERT(replies == 2 && weft__topic_stream_owed(publishers[1]) == 0);
+		finish(&other);
+	}
+}
+
 static void an_earlier_end_is_not_blamed_on_a_new_subscriber(void)
 {
 	for (unsigned int run = 0; run < 2 * 8; run++) {
@@ -103,6 +140,8 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(messages_on_their_way_are_reported_however_late_the_removal_is),
 		SUITE_CASE(a_publisher_whose_offer_was_on_its_way_is_told_too),
+		SUITE_CASE(closing_right_after_the_last_message_is_no_loss),
+		SUITE_CASE(a_restart_of_either_weftd_is_not_taken_for_its_end),
 		SUITE_CASE(an_earlier_end_is_not_blamed_on_a_new_subscriber),
 	};
 
