@@ -50,6 +50,8 @@ struct weft_subscriber {
 	struct weft_topics *topics;
 	struct weft_subscriber_opts opts;
 	bool owns_session;
+	bool is_closed; /* by a callback during weft_subscriber_sync, whose last call frees it */
+	unsigned int sync_calls;
 	struct weft__subscriber_metrics *metrics, unused; /* as for a publisher */
 	struct topic_subscription subscription;
 };

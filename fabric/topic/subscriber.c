@@ -147,7 +147,9 @@ static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline
 		if (!weft__topic_sync_begin(topic_endpoint_core(&topics->endpoint), subscription))
 			return weft_set_error(WEFT_ENOMEM, "no memory for topic \"%s\"", subscription->pattern);
 		rc = weft__topic_wait(topics, timeout_ns, has_synced, subscription);
-	} while (rc == 0 && !subscription->sync);
+	} while (rc == 0 && !subscription->sync && !subscriber->is_closed);
+	if (subscriber->is_closed)
+		return weft_set_error_static(WEFT_ECANCELED, "a callback has closed the subscriber");
 	if (rc == -WEFT_ETIMEDOUT)
 		return weft_set_error_static(WEFT_ETIMEDOUT, "the subscription has not taken effect in time");
 	if (rc < 0 || subscription->sync->result == TOPIC_SYNC_OK)
@@ -162,8 +164,16 @@ static int subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline
 
 int weft_subscriber_sync(struct weft_subscriber *subscriber, uint64_t deadline_ns)
 {
-	return weft__topic_enter_checked(subscriber->topics)
-		       ?: topic_leave(subscriber->topics, subscriber_sync(subscriber, deadline_ns));
+	struct weft_topics *topics = subscriber->topics;
+	int rc = weft__topic_enter_checked(topics);
+
+	if (rc < 0)
+		return rc;
+	subscriber->sync_calls++;
+	rc = subscriber_sync(subscriber, deadline_ns);
+	if (--subscriber->sync_calls == 0 && subscriber->is_closed)
+		free(subscriber);
+	return topic_leave(topics, rc);
 }
 
 void weft__topic_subscriber_free(struct weft_subscriber *subscriber)
@@ -175,7 +185,9 @@ void weft__topic_subscriber_free(struct weft_subscriber *subscriber)
 	topics->subscriber_count--;
 	weft__topic_unsubscribe(&topics->endpoint.core, &subscriber->subscription);
 	weft__metrics_close(subscriber->metrics);
-	free(subscriber);
+	subscriber->is_closed = true;
+	if (!subscriber->sync_calls)
+		free(subscriber);
 }
 
 void weft_subscriber_close(struct weft_subscriber **subscriber_ptr)

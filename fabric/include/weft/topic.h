@@ -251,8 +251,8 @@ WEFT_API int weft_subscriber_open(struct weft_topics *topics, const char *patter
 				  const struct weft_subscriber_opts *opts, struct weft_subscriber **out);
 /*
  * Waits until the subscription has taken effect at every publisher, which needs a round trip to each host. The subscriber then
- * gets, or is told of, all that is published afterwards and that it may read. Polls the worker while it waits, and no callback
- * may close the subscriber meanwhile. After -WEFT_ETIMEDOUT the next call continues, so a callback can poll with the deadline 0.
+ * gets, or is told of, all that is published afterwards and that it may read. Polls the worker while it waits, and returns
+ * -WEFT_ECANCELED if a callback closes it. After -WEFT_ETIMEDOUT the next call continues, so a callback can poll with the deadline 0.
  * After any other error it asks again: -WEFT_EUNREACHABLE (a host or program has not confirmed it within the grace time plus 2 s),
  * -WEFT_EACCES (weftd's rules deny its pattern), -WEFT_EINVAL (a callback cannot wait), -WEFT_ENOMEM. Thread: session.
  */

@@ -103,6 +103,10 @@ static void timers_and_topics()
 	turn_until(node, [&] { return news == "rain"; });
 	assert(blocking.next(60s)->bytes() == "rain" && publisher.flush(60s));
 	assert(!weft::Publisher::open("no spaces"));
+
+	weft::Subscriber once;
+	once = *node.subscribe("news.local", [&](const weft::TopicMessage &) { once = {}; });
+	assert(publisher.publish("sun") && once.sync(60s).error().code == -WEFT_ECANCELED && !once);
 }
 
 static void blobs()
