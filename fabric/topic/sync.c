@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #define FAILURE_NS UINT64_C(1000000000) /* after which a failure may be out of date */
+#define ROSTER_CHECK_NS (5 * TOPIC_HEARTBEAT_NS)
 #define SYNC(at) WEFT_CONTAINER_OF(at, struct topic_sync, link)
 
 enum sync_kind { SYNC_REQUEST = TOPIC_SYNC_REQUEST, SYNC_CONFIRMED, SYNC_FAILED, SYNC_DENIED, SYNC_BUSY };
@@ -73,6 +74,16 @@ bool weft__topic_sync_on_publisher(struct topic_core *core, const char *topic)
 }
 
 /* ---- the peers that a request waits for ---- */
+
+/* With room for all peers. NULL without memory. */
+static struct topic_sync_target *new_targets(const struct topic_core *core)
+{
+	size_t count = 1;
+
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		count++;
+	return calloc(count, sizeof(struct topic_sync_target));
+}
 
 static void clear_targets(struct topic_sync *sync)
 {
@@ -153,6 +164,21 @@ static void ask_targets(struct topic_core *core, struct topic_sync *sync)
 	}
 }
 
+/* Such a host never replies. */
+static bool awaits_unlisted_host(struct topic_core *core, const struct topic_sync *sync)
+{
+	struct topic_sync listed = {.targets = new_targets(core)};
+	bool is_found = false;
+
+	if (!listed.targets)
+		return false;
+	core->syncs.add_hosts(core, &listed);
+	for (unsigned int i = 0; i < sync->target_count; i++)
+		is_found |= sync->targets[i].peer->member && !find_target(&listed, sync->targets[i].peer);
+	free(listed.targets);
+	return is_found;
+}
+
 /* ---- the life of a request ---- */
 
 /* Whether this hop has the interest, and knows all peers that need it. */
@@ -174,11 +200,7 @@ static bool may_start(const struct topic_core *core, const struct topic_sync *sy
 /* Without memory, the request stays queued. */
 static void start(struct topic_core *core, struct topic_sync *sync)
 {
-	size_t count = 1;
-
-	WEFT_LIST_FOR_EACH(at, &core->peers)
-		count++;
-	sync->targets = calloc(count, sizeof *sync->targets);
+	sync->targets = new_targets(core);
 	sync->target_count = 0;
 	if (!sync->targets)
 		return;
@@ -255,6 +277,11 @@ static bool advance(struct topic_core *core, struct topic_sync *sync)
 	if (core->now_ns >= sync->retry_ns) {
 		sync->retry_ns = core->now_ns + TOPIC_HEARTBEAT_NS;
 		sync->waited_ns += TOPIC_HEARTBEAT_NS;
+		if (core->syncs.add_hosts && sync->target_count && sync->waited_ns % ROSTER_CHECK_NS == 0 &&
+		    awaits_unlisted_host(core, sync)) {
+			clear_targets(sync); /* its programs may be behind a host that has joined since */
+			sync->state = TOPIC_SYNC_QUEUED;
+		}
 		ask_targets(core, sync);
 		if (sync->state == TOPIC_SYNC_DEFERRED)
 			sync->state = TOPIC_SYNC_QUEUED;

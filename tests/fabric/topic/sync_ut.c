@@ -162,6 +162,26 @@ static void a_host_of_the_roster_counts_although_weftd_has_not_met_it(void)
 	close_cluster();
 }
 
+static void add_all_but_host_1(struct topic_core *core, struct topic_sync *sync)
+{
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (TOPIC_PEER(at)->member && TOPIC_PEER(at)->member != name_of_server())
+			weft__topic_sync_add_peer(sync, TOPIC_PEER(at));
+}
+
+static void it_waits_for_a_dead_host_only_while_the_roster_lists_it(void)
+{
+	open_cluster(3, 0);
+	sim.hosts[0].bridge->core.syncs.add_hosts = add_roster;
+	sim_kill(1);
+	subscribe();
+	begin();
+	CU_ASSERT(!finishes_within(2500 * SIM_MS));
+	sim.hosts[0].bridge->core.syncs.add_hosts = add_all_but_host_1;
+	CU_ASSERT(succeeds_within(1500 * SIM_MS));
+	close_cluster();
+}
+
 static void it_fails_without_its_own_weftd(void)
 {
 	open_cluster(3, 0);
@@ -435,6 +455,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_dead_host_fails_it),
 		SUITE_CASE(a_host_that_expires_during_the_request_fails_it),
 		SUITE_CASE(a_host_of_the_roster_counts_although_weftd_has_not_met_it),
+		SUITE_CASE(it_waits_for_a_dead_host_only_while_the_roster_lists_it),
 		SUITE_CASE(it_fails_without_its_own_weftd),
 		SUITE_CASE(a_weftd_that_may_not_know_all_publishers_fails_it),
 		SUITE_CASE(a_failure_that_nobody_has_taken_expires_once),
