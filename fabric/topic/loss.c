@@ -1,44 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/loss.h"
 
+#include "topic/notice.h"
+#include "topic/sync.h"
+
 #define ATTEMPTS_MAX 10u /* in 200 s. A host of version 0.4.0 or older never acknowledges a notice */
 
 enum loss_kind { LOSS_NOTICE, LOSS_ACK, LOSS_UNRECORDED };
 
 #define PROBE_NUMBER 0u /* a notice with this number is acknowledged, but not reported */
 
-static uint64_t age_of(const struct topic_core *core, const struct topic_notice *notice)
-{
-	return core->now_ns - notice->until_ns;
-}
-
 static uint64_t filter_of(const struct topic_stream *stream)
 {
 	return weft__is_replay_topic(stream->topic) ? 0 : weft__topic_loss_filter(stream->topic);
-}
-
-static struct topic_notice notice_of(const struct topic_core *core, uint64_t age_ns, uint64_t filter)
-{
-	return (struct topic_notice){true, core->now_ns - age_ns, filter, WEFT_NEVER};
-}
-
-/* Of the oldest subscriptions that it concerns. */
-static uint64_t max_age_of(const struct topic_core *core, const struct topic_notice *notice)
-{
-	return topic_after(age_of(core, notice), notice->span_ns);
-}
-
-static void merge(const struct topic_core *core, struct topic_notice *notice, struct topic_notice other)
-{
-	uint64_t age_ns, max_age_ns;
-
-	if (!notice->is_set)
-		*notice = other;
-	age_ns = topic_min(age_of(core, notice), age_of(core, &other));
-	max_age_ns = topic_max(max_age_of(core, notice), max_age_of(core, &other));
-	*notice = notice_of(core, age_ns, notice->filter | other.filter);
-	if (max_age_ns != WEFT_NEVER)
-		notice->span_ns = max_age_ns - age_ns;
 }
 
 static void schedule(struct topic_core *core, struct topic_peer *peer)
@@ -53,7 +27,7 @@ static void schedule(struct topic_core *core, struct topic_peer *peer)
 
 void weft__topic_loss_queue(struct topic_core *core, struct topic_peer *peer, struct topic_notice notice)
 {
-	merge(core, &peer->loss.notice, notice);
+	topic_notice_merge(core, &peer->loss.notice, notice);
 	peer->loss.number++;
 	if (peer->zone != TOPIC_ZONE_HOSTS || !weft_list_empty(&peer->interests))
 		schedule(core, peer);
@@ -61,7 +35,7 @@ void weft__topic_loss_queue(struct topic_core *core, struct topic_peer *peer, st
 
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter)
 {
-	weft__topic_loss_queue(core, peer, notice_of(core, age_ns, filter));
+	weft__topic_loss_queue(core, peer, topic_notice_of(core, age_ns, filter));
 	schedule(core, peer);
 }
 
@@ -70,17 +44,20 @@ void weft__topic_loss_widen(struct topic_core *core, struct topic_peer *peer)
 	const struct topic_notice *notice = &peer->loss.notice;
 
 	if (notice->is_set && notice->span_ns != WEFT_NEVER)
-		weft__topic_loss_queue(core, peer, notice_of(core, age_of(core, notice), notice->filter));
+		weft__topic_loss_queue(core, peer,
+				       topic_notice_of(core, topic_notice_age(core, notice), notice->filter));
 }
 
-static void tell_subscriptions(struct topic_core *core, struct topic_notice notice)
+static void tell_subscriptions(struct topic_core *core, struct topic_notice notice, bool is_for_synced_only)
 {
 	WEFT_LIST_FOR_EACH(at, &core->subscriptions) {
 		struct topic_subscription *subscription = TOPIC_SUBSCRIPTION(at);
 		uint64_t age_ns = core->now_ns - subscription->opened_ns;
+		bool is_synced = topic_is_synced(subscription);
 
 		/* Replays and recorders repair their own streams. */
-		if (age_ns < age_of(core, &notice) || age_ns > max_age_of(core, &notice) ||
+		if (age_ns + (is_synced ? notice.margin_ns : 0) < topic_notice_age(core, &notice) ||
+		    (is_for_synced_only && !is_synced) || age_ns > topic_notice_max_age(core, &notice) ||
 		    weft__is_replay_topic(subscription->pattern) ||
 		    !(notice.filter & weft__topic_loss_filter(subscription->pattern)))
 			continue;
@@ -103,7 +80,8 @@ static void forward(struct topic_core *core, const struct topic_peer *from, stru
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (weft__topic_forwards(from->group, TOPIC_PEER(at)->group))
 			weft__topic_loss_queue(core, TOPIC_PEER(at), notice);
-	merge(core, from->zone == TOPIC_ZONE_HOSTS ? &core->losses.for_sessions : &core->losses.for_hosts, notice);
+	topic_notice_merge(core, from->zone == TOPIC_ZONE_HOSTS ? &core->losses.for_sessions : &core->losses.for_hosts,
+			   notice);
 	if (from->zone != TOPIC_ZONE_HOSTS) /* a session's own topics are known, and the filter never shrinks */
 		record_activity(core, notice.filter == TOPIC_LOSS_ANY ? 0 : notice.filter, 0);
 }
@@ -113,24 +91,26 @@ static void report(struct topic_core *core, const struct topic_peer *from, struc
 	if (core->is_bridge && weft__topic_may_publish_any(core, from))
 		forward(core, from, notice);
 	/* Other hosts owe a session nothing from before its host was part of the cluster. */
-	else if (!core->is_bridge &&
-		 (!topic_is_bridge(from) || topic_after(core->losses.joined_ns, age_of(core, &notice)) <= core->now_ns))
-		tell_subscriptions(core, notice);
+	else if (!core->is_bridge)
+		tell_subscriptions(core, notice,
+				   topic_is_bridge(from) &&
+					   topic_after(core->losses.joined_ns, topic_notice_age(core, &notice)) >
+						   core->now_ns);
 }
 
 void weft__topic_loss_report(struct topic_core *core, const struct topic_peer *from, uint64_t age_ns, uint64_t filter)
 {
-	report(core, from, notice_of(core, age_ns, filter));
+	report(core, from, topic_notice_of(core, age_ns, filter));
 }
 
 void weft__topic_loss_notify_hosts(struct topic_core *core, uint64_t age_ns, uint64_t span_ns, uint64_t filter)
 {
-	const struct topic_notice notice = {true, core->now_ns - age_ns, filter, span_ns};
+	const struct topic_notice notice = {true, core->now_ns - age_ns, filter, span_ns, 0};
 
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
 			weft__topic_loss_queue(core, TOPIC_PEER(at), notice);
-	merge(core, &core->losses.for_hosts, notice);
+	topic_notice_merge(core, &core->losses.for_hosts, notice);
 	record_activity(core, filter == TOPIC_LOSS_ANY ? 0 : filter, 0); /* that filter never shrinks */
 }
 
@@ -141,9 +121,10 @@ static int send_loss(struct topic_core *core, struct topic_peer *peer, enum loss
 
 	weft__encode_uint(&out, kind, 1);
 	if (kind == LOSS_NOTICE) {
-		weft__encode_uint(&out, age_of(core, &peer->loss.notice), 8);
+		weft__encode_uint(&out, topic_notice_age(core, &peer->loss.notice), 8);
 		weft__encode_uint(&out, peer->loss.notice.filter, 8);
 		weft__encode_uint(&out, peer->loss.notice.span_ns, 8);
+		weft__encode_uint(&out, peer->loss.notice.margin_ns, 8);
 	}
 	return peer->transport->send_control(peer, out.buffer, out.len_bytes);
 }
@@ -161,11 +142,13 @@ bool weft__topic_loss_receive(struct topic_core *core, struct topic_peer *peer, 
 			      struct weft__decoder *in)
 {
 	uint64_t kind = weft__decode_uint(in, 1), age_ns = kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0;
-	struct topic_notice notice = notice_of(core, age_ns, kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0);
+	struct topic_notice notice = topic_notice_of(core, age_ns, kind == LOSS_NOTICE ? weft__decode_uint(in, 8) : 0);
 
 	if (in->left_bytes)
 		notice.span_ns = weft__decode_uint(in, 8);
-	if (in->failed || kind > LOSS_UNRECORDED || age_ns > INT64_MAX)
+	if (in->left_bytes)
+		notice.margin_ns = weft__decode_uint(in, 8);
+	if (in->failed || kind > LOSS_UNRECORDED || age_ns > INT64_MAX || notice.margin_ns > age_ns)
 		return false;
 	if (kind == LOSS_ACK && id == core->session_id && number == peer->loss.number)
 		peer->loss.notice.is_set = peer->loss.is_due = false;
@@ -264,7 +247,7 @@ static void notify_unknown_subscriptions(struct topic_core *core, struct topic_p
 {
 	bool is_starting = !bridge->status.flags || (topic_says(bridge, TOPIC_STATUS_STARTING) &&
 						     core->now_ns < bridge->status.startup_deadline_ns);
-	struct topic_notice notice = notice_of(core, 0, filter_of(stream));
+	struct topic_notice notice = topic_notice_of(core, 0, filter_of(stream));
 
 	bridge->loss.unmatched |= notice.filter;
 	if (!bridge->loss.suspended_ns || !(topic_is_away(bridge) || is_starting))
@@ -272,7 +255,7 @@ static void notify_unknown_subscriptions(struct topic_core *core, struct topic_p
 	if (!stream->publish.burst && stream->publish.burst_end_ns < bridge->loss.suspended_ns)
 		return; /* those subscriptions are younger than its last message */
 	notice.span_ns = core->now_ns - bridge->loss.suspended_ns;
-	merge(core, &bridge->loss.notice, notice);
+	topic_notice_merge(core, &bridge->loss.notice, notice);
 	bridge->loss.number++;
 	if (topic_is_away(bridge) || !bridge->loss.is_report_unacked) /* the bridge sends each notice to all hosts */
 		schedule(core, bridge);
@@ -367,10 +350,14 @@ void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_pee
 void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *peer, uint64_t filter, uint64_t min_age_ns,
 				 uint64_t max_age_ns)
 {
+	bool is_new_host = peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN;
+
 	for (uint64_t left = filter; left; left &= left - 1) {
 		uint64_t closed_ns = core->losses.closed_ns[__builtin_ctzll(left)];
 		uint64_t age_ns = topic_max(core->now_ns - closed_ns, min_age_ns);
-		struct topic_notice notice = notice_of(core, age_ns, left & -left);
+		struct topic_notice notice = topic_notice_with_min_age(core,
+								       is_new_host ? core->now_ns - closed_ns : age_ns,
+								       age_ns, left & -left);
 
 		if (!closed_ns || age_ns > max_age_ns)
 			continue;
@@ -415,7 +402,7 @@ uint64_t weft__topic_loss_unreported_age(const struct topic_core *core, const st
 
 	if (peer->loss.interest_state != TOPIC_INTEREST_OUTDATED || core->now_ns - core->losses.last_closed_ns > age_ns)
 		age_ns = 0;
-	return topic_max(age_ns, peer->loss.notice.is_set ? max_age_of(core, &peer->loss.notice) : 0);
+	return topic_max(age_ns, peer->loss.notice.is_set ? topic_notice_max_age(core, &peer->loss.notice) : 0);
 }
 
 /* A host that the bridge meets after the grace time may have missed those publishers. */
@@ -440,8 +427,10 @@ void weft__topic_loss_on_absent(struct topic_core *core, struct topic_peer *peer
 		peer->loss.interest_state = TOPIC_INTEREST_CURRENT;
 		age_ns = 0;
 	}
+	weft__topic_loss_queue(core, peer,
+			       topic_notice_with_min_age(core, age_ns, topic_join_margin_ns(core), TOPIC_LOSS_ANY));
+	schedule(core, peer);
 	age_ns = topic_max(age_ns, topic_join_margin_ns(core));
-	weft__topic_loss_notify(core, peer, age_ns, TOPIC_LOSS_ANY);
 	if (peer->loss.interest_state == TOPIC_INTEREST_OUTDATED) /* so that no subscription is told twice */
 		peer->loss.current_ns = core->now_ns - topic_min(age_ns, core->now_ns - peer->loss.current_ns);
 }

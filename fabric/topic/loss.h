@@ -105,7 +105,7 @@ static inline struct topic_peer *topic_find_bridge(const struct topic_core *core
 	return NULL;
 }
 
-/* The age of a notice to a host that has just been added. Younger subscriptions were still becoming known, and are not told. */
+/* The age of a notice to a host that has just been added. Younger subscriptions were still becoming known, and are told only if synced. */
 static inline uint64_t topic_join_margin_ns(const struct topic_core *core)
 {
 	return topic_min(core->grace_ns, TOPIC_GRACE_NS);

@@ -47,7 +47,7 @@ static void notify(struct topic_core *core, struct topic_peer *host, uint64_t fi
 		return;
 	host->stall.notified |= filter;
 	weft__topic_loss_queue(core, host,
-			       (struct topic_notice){true, until_ns, filter, until_ns - host->stall.since_ns});
+			       (struct topic_notice){true, until_ns, filter, until_ns - host->stall.since_ns, 0});
 }
 
 void weft__topic_stall_on_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern)

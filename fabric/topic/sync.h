@@ -38,6 +38,13 @@ struct topic_sync {
 	} * targets; /* that have not replied */
 };
 
+static inline bool topic_is_synced(const struct topic_subscription *subscription)
+{
+	const struct topic_sync *sync = subscription->sync;
+
+	return sync && sync->state == TOPIC_SYNC_FINISHED && sync->result == TOPIC_SYNC_OK;
+}
+
 /* Sets subscription->sync, unless it has one that is not an old failure. False without memory. */
 bool weft__topic_sync_begin(struct topic_core *core, struct topic_subscription *subscription);
 /* Frees subscription->sync, if it has one. */

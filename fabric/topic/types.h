@@ -377,8 +377,9 @@ struct topic_list_state {
 struct topic_notice {
 	bool is_set;
 	uint64_t until_ns;
-	uint64_t filter;  /* of its topics: see loss.h */
-	uint64_t span_ns; /* it spares the subscriptions that were older than this at until_ns; WEFT_NEVER: none */
+	uint64_t filter;    /* of its topics: see loss.h */
+	uint64_t span_ns;   /* it spares the subscriptions that were older than this at until_ns; WEFT_NEVER: none */
+	uint64_t margin_ns; /* it also concerns synced subscriptions that opened this long after until_ns */
 };
 
 struct topic_core;

@@ -206,6 +206,26 @@ def test_a_stopped_program_that_was_not_asked_reaches_the_subscriber_when_it_con
 
 
 @pytest.mark.virtual
+def test_a_synced_subscriber_is_told_of_a_host_that_joined_and_published_during_its_outage(cluster):
+    first, second = cluster.up(2, voters=1)
+    subscriber = second.start(*SYNC, "--json", "t")
+    subscriber.expect("subscribed to")
+    second.member.popen.send_signal(signal.SIGSTOP)
+    cluster.join().run("weft", "pub", "t", input="1\n")
+    second.member.popen.send_signal(signal.SIGCONT)
+    eventually(lambda: subscriber.stdout, "the message or a report")
+
+
+@pytest.mark.virtual
+def test_it_stops_waiting_for_a_host_that_leaves_the_roster(cluster):
+    first, second, third = cluster.up(3, voters=1)
+    third.member.popen.send_signal(signal.SIGSTOP)
+    waiting = second.start(*SYNC, "--count", 0, "t")
+    weft(first, "leave", third.name)
+    assert waiting.wait() == 0
+
+
+@pytest.mark.virtual
 def test_it_fails_if_the_named_member_does_not_run(network):
     assert "weftd on this host has not confirmed" in failure(network.host(), "--member", "absent", "--count", 0, "t")
 
