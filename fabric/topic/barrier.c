@@ -68,7 +68,7 @@ static void add(struct topic_core *core, struct topic_stream *stream, uint64_t v
 
 	if (!barrier->version)
 		*barrier = (struct topic_barrier){.sequence = stream->next,
-						  .deadline_ns = core->now_ns + timeout_of(stream)};
+						  .deadline_ns = core->now_ns + timeout_of(stream) / 2};
 	barrier->version = topic_max(barrier->version, version);
 	/* The stream may have been rewound. */
 	stream->barrier.first.sequence = topic_min(stream->barrier.first.sequence, stream->next);
@@ -103,6 +103,16 @@ void weft__topic_barrier_on_offer(struct topic_stream *stream, uint64_t version)
 		stream->barrier.rest.version = topic_max(version, EMPTY_VERSION);
 }
 
+/* The wait has two halves, because a pause of this process may use one up while the interest is still unread. */
+static void begin_second_half(const struct topic_core *core, const struct topic_stream *stream,
+			      struct topic_barrier *barrier)
+{
+	if (!barrier->version || barrier->is_in_second_half || core->now_ns < barrier->deadline_ns)
+		return;
+	barrier->is_in_second_half = true;
+	barrier->deadline_ns = core->now_ns + timeout_of(stream) / 2;
+}
+
 static bool must_wait(const struct topic_core *core, const struct topic_stream *stream)
 {
 	const struct topic_barrier *barrier = &stream->barrier.first;
@@ -117,6 +127,8 @@ static bool must_wait(const struct topic_core *core, const struct topic_stream *
 
 void weft__topic_barrier_poll(struct topic_core *core, struct topic_stream *stream)
 {
+	begin_second_half(core, stream, &stream->barrier.first);
+	begin_second_half(core, stream, &stream->barrier.rest);
 	while (stream->barrier.first.version && !must_wait(core, stream)) {
 		if (stream->barrier.first.version != EMPTY_VERSION)
 			advance(core, &stream->barrier.lifted);
@@ -127,6 +139,8 @@ void weft__topic_barrier_poll(struct topic_core *core, struct topic_stream *stre
 		return;
 	topic_enlist(&core->barriers.streams, &stream->barrier.link);
 	topic_wake_at(core, stream, stream->barrier.first.deadline_ns);
+	if (stream->barrier.rest.version && !stream->barrier.rest.is_in_second_half)
+		topic_wake_at(core, stream, stream->barrier.rest.deadline_ns);
 }
 
 static void wake_streams(struct topic_core *core)

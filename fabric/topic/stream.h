@@ -166,7 +166,8 @@ struct topic_stream_barrier {
 	/* Later barriers merge into rest, so a session that keeps subscribing does not keep extending the first. */
 	struct topic_barrier {
 		uint64_t version; /* of the upstream's interest; 0: there is no barrier */
-		uint64_t sequence, deadline_ns;
+		uint64_t sequence;
+		uint64_t deadline_ns : 63, is_in_second_half : 1; /* every quiet topic pays for the size */
 	} first, rest;
 	struct topic_epoch lifted;
 	struct weft_list link;

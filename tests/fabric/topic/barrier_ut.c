@@ -39,6 +39,19 @@ static void earlier_messages_pass_and_later_ones_wait_only_until_the_limit(void)
 	close_cluster();
 }
 
+static void a_pause_of_the_waiting_weftd_does_not_use_up_the_wait(void)
+{
+	open_cluster(3, 0);
+	request_with_delay(SIM_TO_BRIDGE);
+	sim_pause(0, TOPIC_BARRIER_NS);
+	run_for(TOPIC_BARRIER_NS + SHORT_NS);
+	CU_ASSERT_EQUAL(served, 0);
+	sim.delays_interest = SIM_NO_HOP;
+	run_for(3 * TOPIC_BARRIER_NS);
+	CU_ASSERT(replies == 2 && !reports);
+	close_cluster();
+}
+
 static void streams_that_favour_latency_wait_briefly(void)
 {
 	for (int has_priority = 0; has_priority <= 1; has_priority++)
@@ -283,6 +296,7 @@ int main(int argc, char **argv)
 	static const struct suite_case cases[] = {
 		SUITE_CASE(a_request_waits_for_the_subscription_on_each_hop),
 		SUITE_CASE(earlier_messages_pass_and_later_ones_wait_only_until_the_limit),
+		SUITE_CASE(a_pause_of_the_waiting_weftd_does_not_use_up_the_wait),
 		SUITE_CASE(streams_that_favour_latency_wait_briefly),
 		SUITE_CASE(the_wait_does_not_count_against_a_limit_on_blocking),
 		SUITE_CASE(a_subscriber_of_the_latest_message_waits_until_there_is_another),
