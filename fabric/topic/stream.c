@@ -413,6 +413,8 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		poll_published(core, stream);
 		return;
 	}
+	if (stream->state == TOPIC_STREAM_WITHDRAWN && weft_list_empty(&stream->readers)) /* the last has just closed */
+		weft__topic_stream_detach(core, stream);
 	weft__topic_stream_trim(stream, weft__topic_stream_acked(stream, false));
 	if (stream->state == TOPIC_STREAM_RECEIVING && !topic_is_away(stream->upstream)) {
 		weft__topic_receive_poll(core, stream);

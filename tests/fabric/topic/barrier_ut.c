@@ -228,6 +228,28 @@ static void a_stream_that_is_not_offered_again_is_reported(void)
 	close_cluster();
 }
 
+/* Otherwise a later subscription would join it, and be told of lost contact at its old deadline. */
+static void a_withdrawn_stream_ends_with_its_last_reader(void)
+{
+	const struct topic_stream *stream;
+
+	open_cluster(3, 0);
+	request_with_delay(SIM_NO_HOP);
+	unsubscribe();
+	run_for(SIM_STEP_NS);
+	sim.delays_interest = SIM_TO_HOST;
+	subscribe();
+	run_for(SHORT_NS);
+	stream = weft__topic_stream_find(&sim.hosts[0].bridge->core, publishers[1]->id);
+	CU_ASSERT_FATAL(stream && stream->state == TOPIC_STREAM_WITHDRAWN);
+	unsubscribe();
+	sim_step();
+	CU_ASSERT_PTR_NULL(weft__topic_stream_find(&sim.hosts[0].bridge->core, publishers[1]->id));
+	sim.delays_interest = SIM_NO_HOP;
+	subscribe();
+	close_cluster();
+}
+
 static void a_partition_right_after_subscribing_again_is_not_reported(void)
 {
 	for (unsigned int steps = 0; steps < 6; steps++) {
@@ -308,6 +330,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_close_that_the_next_offer_overtakes_is_ignored),
 		SUITE_CASE(subscribing_again_at_any_moment_loses_and_reports_nothing),
 		SUITE_CASE(a_stream_that_is_not_offered_again_is_reported),
+		SUITE_CASE(a_withdrawn_stream_ends_with_its_last_reader),
 		SUITE_CASE(a_partition_right_after_subscribing_again_is_not_reported),
 		SUITE_CASE(a_request_waits_although_its_barrier_is_lost),
 		SUITE_CASE(lost_frames_do_not_make_a_message_wait_without_a_new_subscription),
