@@ -8,6 +8,7 @@
  */
 #include "fuzz.h"
 #include "member/switch_private.h"
+#include "shm/shm.h"
 
 #include <stdlib.h>
 #include <weft/errors.h>
@@ -174,12 +175,15 @@ static void release(struct weft_path *path, uint32_t id)
 
 static void disconnect(struct weft_path *path)
 {
+	struct shm_path *whole = WEFT_CONTAINER_OF(path, struct shm_path, base);
+
 	for (uint32_t i = 0; i < loan_count; i++)
 		if (loans[i].path == path) {
 			free(loans[i].data);
 			loans[i].data = NULL;
 		}
-	free(path);
+	(void)weft_work_cancel(runner, &whole->handover.send);
+	free(whole);
 }
 
 static unsigned int line_rx(struct weft_port *port, struct weft_rx_frame *frames, unsigned int max)
@@ -225,10 +229,16 @@ static void begin_line(unsigned int i)
 {
 	struct member_ask ask = {.version = MEMBER_VERSION, .port = (uint16_t)(i + 1), .name = "leaf"};
 	struct weft_hello hello = {.len_bytes = sizeof ask};
+	/* A request for a socket reaches the shm driver's part of the path. */
+	struct shm_path *whole = calloc(1, sizeof *whole);
+	static struct shm_device device;
 
-	paths[i] = calloc(1, sizeof *paths[i]);
-	if (!paths[i])
+	if (!whole)
 		exit(1);
+	device.opts.runner = runner;
+	whole->device = &device;
+	shm_handover_init(whole);
+	paths[i] = &whole->base;
 	paths[i]->port = &the_port;
 	paths[i]->peer.incarnation = leaves[1].incarnation;
 	memcpy(hello.bytes, &ask, sizeof ask);
