@@ -129,8 +129,10 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 		weft__topic_receipts_encode(stream, &out);
 	if (more_flags)
 		weft__encode_uint(&out, more_flags, 1);
-	if (stream->was_required)
-		weft__encode_uint(&out, weft__topic_required_end(stream), 8);
+	if (stream->was_required) {
+		weft__encode_uint(&out, stream->required_end, 8);
+		weft__encode_uint(&out, weft__topic_required_count(stream), 4);
+	}
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
@@ -291,13 +293,33 @@ static void note_obstacles(struct topic_core *core, struct topic_reader *reader,
 		weft__topic_stream_match(core, stream);
 }
 
+/* is_partial: the peer may not have found all subscribers. False: it has found fewer required ones than before. */
+static bool receive_extensions(struct topic_reader *reader, struct weft__decoder *in, bool is_partial)
+{
+	uint64_t flags, end = 0, count = 0;
+
+	weft__topic_receipts_receive(reader, in);
+	flags = in->left_bytes ? weft__decode_uint(in, 1) : 0;
+	reader->is_adaptable = flags & TOPIC_ACK_ADAPTS;
+	reader->tells_required_end = flags & TOPIC_ACK_REQUIRED_END;
+	if (reader->tells_required_end) {
+		end = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
+		count = weft__decode_uint(in, 4);
+	} else if (reader->required_count != TOPIC_REQUIRED_UNKNOWN) { /* an older version, or a restarted bridge */
+		return true;
+	}
+	weft__topic_required_on_ack(reader, end, is_partial ? TOPIC_REQUIRED_UNKNOWN : (uint32_t)count);
+	return reader->required_count == TOPIC_REQUIRED_UNKNOWN || count >= reader->required_count;
+}
+
 bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
 			     struct weft__decoder *in)
 {
 	struct topic_stream *stream = weft__topic_stream_find(core, id);
 	struct topic_reader *reader = stream ? weft__topic_reader_find(stream, peer) : NULL;
 	struct received_ack fields = {0};
-	uint64_t seek, more_flags;
+	bool is_outdated, has_required;
+	uint64_t seek;
 
 	if (!decode_ack(in, &fields))
 		return false;
@@ -326,6 +348,9 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->accepts_blocks = fields.flags & TOPIC_ACK_BLOCKS;
 	reader->is_scalable = fields.flags & TOPIC_ACK_SCALABLE;
 	reader->absorbs_bursts = fields.flags & TOPIC_ACK_ABSORBS;
+	/* A status can overtake it. Then it does not count the subscribers that were found in between. */
+	is_outdated = fields.flags & TOPIC_ACK_INCOMPLETE && topic_says(peer, TOPIC_STATUS_COMPLETE);
+	has_required = receive_extensions(reader, in, is_outdated || topic_is_recovering(peer));
 	reader->has_answered = true;
 	reader->data_worker = fields.data_worker;
 	if (peer->member && fields.data_worker)
@@ -338,21 +363,17 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	count_arrived_blocks(core, reader);
 	reader->depth = fields.ack.depth;
 	reader->blocker = fields.blocker;
-	weft__topic_receipts_receive(reader, in);
-	more_flags = in->left_bytes ? weft__decode_uint(in, 1) : 0;
-	reader->is_adaptable = more_flags & TOPIC_ACK_ADAPTS;
-	reader->tells_required_end = more_flags & TOPIC_ACK_REQUIRED_END;
-	weft__topic_required_on_ack(reader, reader->tells_required_end ? weft__decode_uint(in, 8) : 0);
 	reader->unacked_frames = 0;
 	if (peer->window.unacked_bytes >= TOPIC_PEER_WINDOW_BYTES)
 		weft__topic_writable(core);
 	topic_clear_unacked(reader);
 	reader->heard_ns = core->now_ns;
-	if (reader->awaited && has_found_all(reader))
+	if (reader->awaited && has_required && has_found_all(reader))
 		weft__topic_reader_release(core, reader);
-	/* A status can overtake it. Then it does not count the subscribers that were found in between. */
-	if (!topic_is_held(reader) && !(fields.flags & TOPIC_ACK_INCOMPLETE && topic_says(peer, TOPIC_STATUS_COMPLETE)))
+	if (!topic_is_held(reader) && !is_outdated) {
 		accept_ack(reader, acked);
+		reader->passed = topic_max(reader->passed, acked); /* acked is 0 while a later reader is new */
+	}
 	topic_touch(core, stream);
 	return true;
 }

@@ -77,8 +77,10 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		demand = topic_min(demand, TOPIC_DEMAND_DROPPING);
 	/* After a timeout the subscriber may still be there, and the history may repair the loss. */
 	if (reader->is_required && demand != TOPIC_DEMAND_REQUIRED && !topic_is_timed_out(peer)) {
-		weft__topic_reader_abandon(reader);
 		topic_touch(core, stream);
+		if (demand == matching.demand && weft__topic_required_defers_removal(core, reader))
+			return;
+		weft__topic_reader_abandon(reader);
 	}
 	weft__topic_reader_set_required(reader, demand == TOPIC_DEMAND_REQUIRED);
 	if (!is_new && (reader->is_blocking || reader->is_overrun) == (demand >= TOPIC_DEMAND_BLOCKING) &&
@@ -93,6 +95,20 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 	reader->is_closing = !demand;
 	stream->hold = 0;
 	topic_touch(core, stream);
+}
+
+void weft__topic_removals_poll(struct topic_core *core, struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		struct topic_reader *reader = TOPIC_READER(at);
+
+		if (!reader->removal_deadline_ns)
+			continue;
+		if (weft__topic_required_defers_removal(core, reader))
+			topic_wake_at(core, stream, reader->removal_deadline_ns);
+		else
+			match_peer(core, stream, reader->peer);
+	}
 }
 
 static void match(const struct matching *matching)

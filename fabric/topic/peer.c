@@ -177,6 +177,7 @@ void weft__topic_peer_heard(struct topic_core *core, struct topic_peer *peer)
 static void restart_reader(struct topic_reader *reader)
 {
 	weft__topic_restart_begin(reader);
+	weft__topic_required_on_restart(reader);
 	/* A bridge acknowledges 0 while one of its blocking readers has not answered, and so is not counted. */
 	if (!reader->awaited)
 		reader->awaited = reader->acked && reader->subscribers ? reader->subscribers : TOPIC_AWAITED_UNKNOWN;
@@ -246,7 +247,7 @@ static void end_recovery(struct topic_core *core, struct topic_peer *peer)
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_reader *reader = weft__topic_reader_find(TOPIC_STREAM(at), peer);
 
-		if (reader && reader->awaited)
+		if (reader && (reader->awaited || reader->is_required))
 			weft__topic_reader_release(core, reader);
 	}
 	weft__topic_interests_refresh(core, peer);

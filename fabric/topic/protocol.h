@@ -79,6 +79,8 @@ void weft__topic_announce_reset(struct topic_core *core, struct topic_peer *peer
 /* Both open and update readers: for all who want the stream, and on all streams that the pattern matches. */
 void weft__topic_stream_match(struct topic_core *core, struct topic_stream *stream);
 void weft__topic_interest_match(struct topic_core *core, const struct topic_interest *interest);
+/* Applies the removals of interest that no longer wait: see required.h. */
+void weft__topic_removals_poll(struct topic_core *core, struct topic_stream *stream);
 
 /* ---- state.c ---- */
 

@@ -1,47 +1,86 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/required.h"
 
+#define REMOVAL_WAIT_NS UINT64_C(1000000000)
+
 void weft__topic_reader_set_required(struct topic_reader *reader, bool is_required)
 {
-	if (is_required && !reader->is_required)
-		reader->stream->required_end = 0;
+	if (reader->peer && is_required && !reader->is_required && !reader->has_answered)
+		reader->required_count = TOPIC_REQUIRED_UNKNOWN;
+	else if (!is_required && reader->required_count == TOPIC_REQUIRED_UNKNOWN)
+		reader->required_count = 0;
 	reader->is_required = is_required;
+	reader->removal_deadline_ns = 0;
 	reader->stream->was_required |= is_required;
 }
 
-static void report_loss(const struct topic_reader *reader, uint64_t first)
+static uint32_t add_counts(uint32_t a, uint32_t b)
 {
-	first = topic_max(first, reader->start);
-	if (first < topic_head(reader->stream))
-		reader->stream->owed = topic_max(reader->stream->owed, first);
+	return (uint32_t)topic_min((uint64_t)a + b, TOPIC_REQUIRED_UNKNOWN);
 }
 
-static void tell_upstream(const struct topic_reader *ended, uint64_t end)
+/* Behind a peer that sends no count, there is at least one. */
+static uint32_t count_of(const struct topic_reader *reader)
 {
-	WEFT_LIST_FOR_EACH(at, &ended->stream->readers)
-		if (TOPIC_READER(at) != ended && TOPIC_READER(at)->is_required && !TOPIC_READER(at)->required_end)
-			return;
-	ended->stream->required_end = topic_max(end, ended->start);
-	if (ended->stream->upstream)
-		topic_request_ack(ended->stream, TOPIC_ACK_NOW);
+	return reader->required_count ?: reader->is_required && !reader->tells_required_end;
 }
 
-void weft__topic_reader_abandon(const struct topic_reader *reader)
+static bool is_published(const struct topic_stream *stream, uint64_t sequence)
 {
+	return sequence < topic_max(topic_head(stream), stream->offer.head);
+}
+
+static void report_loss(struct topic_stream *stream, uint64_t first)
+{
+	if (is_published(stream, first))
+		stream->owed = topic_max(stream->owed, first);
+}
+
+static void tell_upstream(struct topic_stream *stream, uint64_t end)
+{
+	stream->required_end = topic_max(stream->required_end, end);
+	if (stream->upstream)
+		topic_request_ack(stream, TOPIC_ACK_NOW);
+}
+
+void weft__topic_reader_abandon(struct topic_reader *reader)
+{
+	bool is_reported = reader->required_end && !reader->required_count; /* by an acknowledgement */
 	uint64_t acked = reader->acked;
 
+	reader->required_count = 0;
 	if (!reader->is_required)
 		return;
 	/* Progress that came up a tree does not say where the subscriber ended. */
-	if (reader->tree.role == TOPIC_IN_TREES && !reader->required_end)
+	if (reader->tree.role == TOPIC_IN_TREES && !is_reported)
 		acked = topic_min(acked, reader->received);
-	report_loss(reader, acked);
-	tell_upstream(reader, reader->required_end ?: acked);
+	acked = topic_max(acked, topic_max(reader->passed, reader->start));
+	/* An acknowledgement that was not waited for may be about an earlier subscriber. */
+	if (!is_reported || !reader->removal_deadline_ns)
+		report_loss(reader->stream, acked);
+	tell_upstream(reader->stream, is_reported ? 0 : acked);
+}
+
+void weft__topic_required_on_close(const struct topic_reader *reader)
+{
+	struct topic_stream *stream = reader->stream;
+
+	if (stream->end && reader->acked >= stream->end)
+		stream->required_finished = add_counts(stream->required_finished, count_of(reader));
+}
+
+uint32_t weft__topic_required_count(const struct topic_stream *stream)
+{
+	uint32_t count = stream->required_finished;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		count = add_counts(count, count_of(TOPIC_READER(at)));
+	return count;
 }
 
 struct required_search {
 	const struct topic_group *upstream;
-	bool is_found;
+	uint32_t found;
 };
 
 static void search_pattern(struct topic_node *pattern, void *user)
@@ -51,8 +90,8 @@ static void search_pattern(struct topic_node *pattern, void *user)
 	WEFT_LIST_FOR_EACH(at, &pattern->interests) {
 		const struct topic_interest *interest = TOPIC_INTEREST(at);
 
-		search->is_found |= interest->demand == TOPIC_DEMAND_REQUIRED &&
-				    (!interest->peer || weft__topic_forwards(interest->peer->group, search->upstream));
+		search->found += interest->demand == TOPIC_DEMAND_REQUIRED &&
+				 (!interest->peer || weft__topic_forwards(interest->peer->group, search->upstream));
 	}
 }
 
@@ -62,49 +101,58 @@ static bool announces_wildcard(const struct topic_peer *upstream)
 	return upstream->group->list_bytes > TOPIC_INTEREST_MAX_BYTES;
 }
 
-uint64_t weft__topic_required_end(const struct topic_stream *stream)
-{
-	return announces_wildcard(stream->upstream) ? 0 : stream->required_end;
-}
-
 void weft__topic_required_on_open(struct topic_core *core, struct topic_stream *stream,
 				  const struct topic_peer *upstream)
 {
 	struct required_search search = {.upstream = upstream->group};
 
 	stream->was_required = true;
-	if (core->is_incomplete || announces_wildcard(upstream)) /* the subscriber may not be known yet */
-		return;
 	weft__topic_index_patterns(&core->index, stream->topic, search_pattern, &search);
-	if (!search.is_found)
+	if (!core->is_bridge && stream->next == stream->end) /* it has finished before, and gets no readers again */
+		stream->required_finished = search.found;
+	if (!search.found && !core->is_incomplete && !announces_wildcard(upstream))
 		stream->required_end = stream->next;
 }
 
-/* Every acknowledgement repeats the end, and one of them may arrive after the interest of a new subscriber. */
-void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end)
+void weft__topic_required_on_restart(struct topic_reader *reader)
 {
-	if (end == reader->required_end)
-		return;
-	reader->required_end = end;
-	if (!reader->is_required)
-		return;
-	if (end) {
-		report_loss(reader, end);
-		tell_upstream(reader, end);
-	} else {
-		reader->stream->required_end = 0;
-	}
+	reader->required_count = count_of(reader);
+	reader->tells_required_end = false;
 }
 
-void weft__topic_required_acknowledge(struct topic_core *core)
+static bool has_restarted(const struct topic_stream *stream)
 {
-	WEFT_LIST_FOR_EACH(at, &core->dirty) {
-		struct topic_stream *stream = WEFT_CONTAINER_OF(at, struct topic_stream, in_dirty);
+	return stream->offer.restarts.of[TOPIC_PUBLISHER_BRIDGE].time_ns ||
+	       stream->offer.restarts.of[TOPIC_SUBSCRIBER_BRIDGE].time_ns;
+}
 
-		if (stream->required_end && stream->ack.urgency == TOPIC_ACK_NOW &&
-		    stream->state == TOPIC_STREAM_RECEIVING && !topic_is_away(stream->upstream))
-			weft__topic_acknowledge(core, stream);
-	}
+void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end, uint32_t count)
+{
+	uint64_t acked = topic_max(reader->passed, reader->start), risen = end > reader->required_end ? end : 0;
+	uint32_t before = reader->required_count;
+	/* A new reader is also told of ends from before its time. After a restart, the hop before this one judges them. */
+	bool has_ended = risen >= acked && (reader->has_answered || !count);
+
+	if (count != TOPIC_REQUIRED_UNKNOWN || has_ended) /* otherwise a later count is compared with the last one */
+		reader->required_count = count;
+	has_ended |= before != TOPIC_REQUIRED_UNKNOWN && reader->required_count < before;
+	reader->required_end = topic_max(reader->required_end, end);
+	if (reader->is_required && has_ended)
+		report_loss(reader->stream, topic_max(end, acked));
+	if (!reader->is_required || !(has_ended || has_restarted(reader->stream)))
+		risen = 0;
+	if (reader->required_count != before || risen)
+		tell_upstream(reader->stream, risen);
+}
+
+bool weft__topic_required_defers_removal(struct topic_core *core, struct topic_reader *reader)
+{
+	if (topic_is_session(reader->peer) || !reader->tells_required_end || !reader->required_count ||
+	    reader->required_count == TOPIC_REQUIRED_UNKNOWN || !is_published(reader->stream, reader->passed))
+		return false;
+	if (!reader->removal_deadline_ns)
+		reader->removal_deadline_ns = topic_after(core->now_ns, REMOVAL_WAIT_NS);
+	return core->now_ns < reader->removal_deadline_ns;
 }
 
 const struct topic_reader *weft__topic_required_behind(const struct topic_core *core, const struct topic_peer *peer)

@@ -3,26 +3,36 @@
  * Reports the messages that a required subscriber lacks when it ends.
  *
  * The removal of its interest and the acknowledgements take different routes. An acknowledgement that overtakes the removal also
- * covers messages that arrived after the subscriber had gone, so it says where the last required subscriber ended. A removal that
- * overtakes the last acknowledgement would report a loss where there is none, so within a host it waits for a poll of the channel.
+ * covers messages that arrived after the subscriber had gone, so it says where the latest required subscriber ended. A removal that
+ * overtakes the last acknowledgement would report a loss where there is none. So a bridge's removal waits up to a second for that
+ * acknowledgement. A session may not poll again, so its removal only waits for a poll of the channel.
+ *
+ * No interest is removed while another required subscriber remains behind the hop. So acknowledgements also count them, and a hop
+ * reports a loss when the count falls or the end rises. Both are state and not events, so a restarted bridge repeats no report.
  */
 #ifndef WEFT_TOPIC_REQUIRED_H
 #define WEFT_TOPIC_REQUIRED_H
 
 #include "topic/protocol.h"
 
+#define TOPIC_REQUIRED_UNKNOWN UINT32_MAX /* as a count: a hop has yet to hear from some of its peers */
+
 void weft__topic_reader_set_required(struct topic_reader *reader, bool is_required);
 /* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
-void weft__topic_reader_abandon(const struct topic_reader *reader);
-/* For an acknowledgement; 0: none. */
-uint64_t weft__topic_required_end(const struct topic_stream *stream);
+void weft__topic_reader_abandon(struct topic_reader *reader);
+/* Subscribers that have the whole stream stay in the count. */
+void weft__topic_required_on_close(const struct topic_reader *reader);
+/* For an acknowledgement. */
+uint32_t weft__topic_required_count(const struct topic_stream *stream);
+/* The successor of the reader's peer has to find as many. */
+void weft__topic_required_on_restart(struct topic_reader *reader);
 /* For a stream that an offer to a required reader has just opened, before it is matched. */
 void weft__topic_required_on_open(struct topic_core *core, struct topic_stream *stream,
 				  const struct topic_peer *upstream);
-/* end: the peer's required_end. */
-void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end);
-/* On a bridge, before it announces a removal. */
-void weft__topic_required_acknowledge(struct topic_core *core);
+/* With the fields of an acknowledgement, before its others are applied. */
+void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end, uint32_t count);
+/* Whether the removal of the reader's interest still waits. It then has a removal_deadline_ns. */
+bool weft__topic_required_defers_removal(struct topic_core *core, struct topic_reader *reader);
 /* A reader for which the removal of the peer's interest would report a loss now, or NULL. */
 const struct topic_reader *weft__topic_required_behind(const struct topic_core *core, const struct topic_peer *peer);
 

@@ -92,6 +92,7 @@ uint64_t weft__topic_reader_first_owed(const struct topic_reader *reader)
 void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader)
 {
 	weft__topic_trees_drop(core, reader);
+	weft__topic_required_on_close(reader);
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;
@@ -403,6 +404,8 @@ static void stream_poll(struct topic_core *core, struct topic_stream *stream)
 		weft__topic_recording_poll(core, stream);
 	if (stream->history)
 		limit_history(core, stream);
+	if (stream->was_required)
+		weft__topic_removals_poll(core, stream);
 	poll_trees(core, stream);
 	weft__topic_transmit(core, stream);
 	take_turn(core, stream);
@@ -466,8 +469,6 @@ unsigned int weft__topic_poll(struct topic_core *core)
 		weft__topic_writable(core);
 		weft__topic_peers_poll(core);
 	}
-	if (core->is_interest_stale && core->is_bridge)
-		weft__topic_required_acknowledge(core);
 	if (core->is_interest_stale || core->is_interest_due)
 		weft__topic_interest_poll(core);
 	if (core->are_closes_due)

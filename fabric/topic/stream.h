@@ -203,13 +203,14 @@ struct topic_stream {
 	uint64_t end;           /* after the last message; 0 while the publisher is open */
 	uint64_t hold;          /* messages from here on may not be dropped; a lower bound */
 	uint64_t owed;          /* blocking subscribers may lack this message for good; 0: none */
-	uint64_t required_end;  /* the first message that its last required subscriber lacks; 0: none has ended */
+	uint64_t required_end;  /* the highest message at which a required subscriber has ended; 0: none has */
 	uint64_t polled_end;    /* end, if next was there in the last poll; else 0 */
 	uint64_t hand_over_end; /* a stopping bridge passes on what lies below */
 	uint64_t opened_ns, ended_ns;
 	uint64_t reoffer_deadline_ns; /* in TOPIC_STREAM_WITHDRAWN */
 	struct weft_list readers;
 	unsigned int readers_opened;
+	uint32_t required_finished; /* subscribers whose readers have closed at the end */
 	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;
 	bool was_required; /* by a subscriber or by upstream, so its acknowledgements have required_end */
 	bool is_in_will;   /* the session's saved will covers it */

@@ -233,14 +233,14 @@ struct topic_reader {
 	struct weft_loan *partial; /* the message at cursor, while offset bytes of it are sent */
 	uint32_t offset;
 	uint32_t slice_bytes; /* the longest lent fragment that its peer takes; 0: none */
-	uint32_t subscribers;
+	uint32_t subscribers, required_count;
 	uint32_t unacked_frames; /* the window of a reader that does not block */
 	size_t unacked_bytes;
 	uint32_t lent_blocks, marked_blocks; /* not known to have arrived; and those of them that lie below mark */
 	uint64_t mark;
 	uint64_t generation; /* see close.c */
 	uint64_t epoch;      /* in which it was last sent a barrier: see topic_epoch_of */
-	uint64_t heartbeat_ns, heard_ns, offered_ns;
+	uint64_t heartbeat_ns, heard_ns, offered_ns, removal_deadline_ns;
 	uint64_t delayed_until_ns; /* for an aggregate; 0: not since the last one, or since it caught up */
 	uint64_t direct_messages;  /* that its host had sent when its last acknowledgement came through the router */
 	unsigned int depth;        /* it keeps only so many of the newest messages; 0: all */
@@ -257,7 +257,7 @@ struct topic_reader {
 	struct topic_blocker blocker;    /* behind a bridge or a host */
 	uint64_t owed_end;               /* the head when it began to block again; 0: it has not */
 	uint64_t owed_downstream;        /* the peer's weft__topic_stream_owed */
-	uint64_t required_end;           /* of the peer's stream */
+	uint64_t required_end, passed;   /* of the peer's stream; and the highest acked that no tree has carried */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
 	struct topic_restarts restarts;
 	struct topic_reader_tree tree;

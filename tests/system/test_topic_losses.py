@@ -41,6 +41,23 @@ with weft.Node() as node:
             publisher.publish(line.encode())
             publisher.flush()
 """
+FLUSH_EACH_LINE = """
+import sys, time, weft
+with weft.Node() as node, node.publisher("t") as publisher:
+    for command, number in map(str.split, sys.stdin):
+        if command == "await":
+            while publisher.subscribers != int(number):
+                time.sleep(0.01)
+            print("subscribers", number)
+            continue
+        publisher.publish(number.encode())
+        print("published", number)
+        try:
+            publisher.flush()
+            print("delivered", number)
+        except weft.Error:
+            print("failed", number)
+"""
 
 
 def reports(subscriber):
@@ -126,8 +143,9 @@ def test_a_weftd_remembers_an_absent_host_across_its_restart(cluster, restarts):
     if restarts:
         cluster.restart(first, how=signal.SIGKILL)
     cluster.start(second)
-    report, = eventually(lambda: reports(subscriber), "the report")
+    report, *repeats = eventually(lambda: reports(subscriber), "the report")
     assert report == {"topic": "t", **NOTICE} if restarts else report["missed"] == 1
+    assert repeats in ([], [{"topic": "t", **NOTICE}] if restarts else [])
     eventually(lambda: not markers(first), "the marker's removal")
 
 
@@ -409,3 +427,26 @@ def test_short_lived_publishers_and_a_rolling_restart_without_one_host_cause_no_
     for subscriber in subscribers:
         subscriber.expect("last")
         assert not reports(subscriber)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("restarted", [0, 1])
+@pytest.mark.parametrize("is_behind", [True, False])
+def test_a_recorder_that_dies_beside_another_while_weftd_is_down_fails_the_publisher(cluster, restarted, is_behind):
+    first, second = hosts = cluster.up(2, "--grace", "10m", voters=1)
+    dying, _ = (record(second, pattern="t", directory=name) for name in ("dying", "staying"))
+    session = first.start("/usr/bin/python3", "-u", "-c", FLUSH_EACH_LINE, stdin=subprocess.PIPE,
+                          env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+    publish_line(session, "await 2\npublish 1")
+    session.expect("delivered 1")
+    if not is_behind:
+        dying.popen.kill()
+        publish_line(session, "await 1")
+        session.expect("subscribers 1")
+    cluster.kill(hosts[restarted])
+    publish_line(session, "publish 2")
+    session.expect("published 2")
+    dying.popen.kill()
+    dying.popen.wait()
+    cluster.start(hosts[restarted])
+    session.expect("failed 2" if is_behind else "delivered 2")

@@ -138,6 +138,8 @@ static int host_send(const struct topic_route *route, const void *frame, size_t 
 {
 	if (!weft_random_below(&sim.random, 20)) /* as when other streams have filled the link */
 		return -WEFT_EAGAIN;
+	if (sim.delays_acks && ((const uint8_t *)frame)[TOPIC_HEADER_BYTES - 1] == TOPIC_ACK)
+		return -WEFT_EAGAIN;
 	return host_control(route->peer, frame, len_bytes);
 }
 

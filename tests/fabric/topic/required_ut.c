@@ -96,6 +96,27 @@ static void closing_right_after_the_last_message_is_no_loss(void)
 	}
 }
 
+static void a_removal_waits_for_the_last_acknowledgement(void)
+{
+	for (unsigned int run = 0; run < 2; run++) {
+		struct topic_subscription other = {0};
+		bool is_stuck = run;
+
+		open_with_required_subscriber(&other);
+		sim.delays_acks = true;
+		publish(1);
+		run_for(100 * SIM_MS);
+		unsubscribe();
+		run_for(is_stuck ? SETTLE_NS : 100 * SIM_MS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), is_stuck ? 2 : 0);
+		sim.delays_acks = false;
+		run_for(SETTLE_NS);
+		CU_ASSERT(replies == 2 && weft_list_empty(&publishers[1]->readers));
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), is_stuck ? 2 : 0);
+		finish(&other);
+	}
+}
+
 static void a_restart_of_either_weftd_is_not_taken_for_its_end(void)
 {
 	for (unsigned int run = 0; run < 2 * 2; run++) {
@@ -135,14 +156,138 @@ static void an_earlier_end_is_not_blamed_on_a_new_subscriber(void)
 	}
 }
 
+/* A second required subscriber, in the first one's session or on another host. */
+static struct topic_subscription second;
+static unsigned int second_host;
+
+static void run_with_second(uint64_t duration_ns)
+{
+	for (uint64_t end_ns = sim.now_ns + duration_ns; sim.now_ns < end_ns; run_for(SIM_STEP_NS))
+		while (weft__topic_take(SESSION(second_host), &second))
+			continue;
+}
+
+static void open_with_two(unsigned int host)
+{
+	open_cluster(3, 0);
+	second = (struct topic_subscription){.pattern = "reply", .is_required = true};
+	second_host = host;
+	CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(host), &second));
+	subscribe_required();
+	run_with_second(SETTLE_NS);
+	publish(1);
+	run_with_second(SETTLE_NS);
+	CU_ASSERT_EQUAL(replies, 1);
+}
+
+static void finish_with_two(void)
+{
+	weft__topic_unsubscribe(SESSION(second_host), &second);
+	finish(&(struct topic_subscription){0});
+}
+
+/* The next one ends at the same message, so only the count tells the two apart. */
+static void replace_first(void)
+{
+	unsubscribe();
+	run_with_second(SETTLE_NS);
+	subscribe_required();
+	run_with_second(SETTLE_NS);
+}
+
+static void a_remaining_subscriber_does_not_hide_the_end_of_another(void)
+{
+	for (unsigned int run = 0; run < 2 * 2 * 2 * 4; run++) {
+		bool is_behind = run & 2;
+
+		open_with_two(run & 1 ? 2 : 0);
+		if (run & 4)
+			replace_first();
+		sim.delays_interest = (enum sim_hop)(run / 8);
+		if (is_behind)
+			publish(1);
+		unsubscribe();
+		run_with_second(SETTLE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), is_behind ? 2 : 0);
+		sim.delays_interest = SIM_NO_HOP;
+		run_with_second(SETTLE_NS);
+		publish(1);
+		run_with_second(SETTLE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), is_behind ? 2 : 0);
+		finish_with_two();
+	}
+}
+
+static void a_slow_subscriber_does_not_turn_the_end_of_another_into_a_loss(void)
+{
+	open_with_two(0);
+	publish(1);
+	run_for(SETTLE_NS);
+	unsubscribe();
+	run_for(SETTLE_NS);
+	CU_ASSERT(replies == 2 && weft__topic_stream_owed(publishers[1]) == 0);
+	finish_with_two();
+}
+
+static void a_restart_neither_repeats_nor_hides_an_end(void)
+{
+	for (unsigned int run = 0; run < 2 * 2 * 2 * 2 * 2; run++) {
+		bool ends = run & 2, is_published = run & 4;
+		unsigned int restarted = run & 1;
+
+		open_with_two(run & 8 ? 2 : 0);
+		replace_first();
+		sim_kill(restarted);
+		if (is_published)
+			publish(1);
+		run_with_second(100 * SIM_MS);
+		if (ends)
+			unsubscribe();
+		sim.delays_interest = run & 16 ? SIM_TO_HOST : SIM_NO_HOP;
+		sim_start(restarted);
+		run_with_second(500 * SIM_MS);
+		sim.delays_interest = SIM_NO_HOP;
+		run_with_second(2 * TOPIC_GRACE_NS);
+		publish(1);
+		run_with_second(SETTLE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), ends && is_published ? 2 : 0);
+		finish_with_two();
+	}
+}
+
+static void a_new_subscriber_does_not_stand_in_for_a_required_one_after_a_restart(void)
+{
+	struct topic_subscription other = {.pattern = "reply", .depth = 1};
+
+	open_with_two(0);
+	replace_first();
+	sim_kill(0);
+	publish(1);
+	unsubscribe();
+	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &other));
+	sim.hosts[0].stays_incomplete = true;
+	sim_start(0);
+	run_with_second(SETTLE_NS);
+	sim.hosts[0].stays_incomplete = false;
+	run_with_second(2 * TOPIC_GRACE_NS);
+	CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 2);
+	weft__topic_unsubscribe(CLIENT, &other);
+	finish_with_two();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(messages_on_their_way_are_reported_however_late_the_removal_is),
 		SUITE_CASE(a_publisher_whose_offer_was_on_its_way_is_told_too),
 		SUITE_CASE(closing_right_after_the_last_message_is_no_loss),
+		SUITE_CASE(a_removal_waits_for_the_last_acknowledgement),
 		SUITE_CASE(a_restart_of_either_weftd_is_not_taken_for_its_end),
 		SUITE_CASE(an_earlier_end_is_not_blamed_on_a_new_subscriber),
+		SUITE_CASE(a_remaining_subscriber_does_not_hide_the_end_of_another),
+		SUITE_CASE(a_slow_subscriber_does_not_turn_the_end_of_another_into_a_loss),
+		SUITE_CASE(a_restart_neither_repeats_nor_hides_an_end),
+		SUITE_CASE(a_new_subscriber_does_not_stand_in_for_a_required_one_after_a_restart),
 	};
 
 	return suite_main("required subscribers", cases, SUITE_COUNT(cases), argc, argv);
