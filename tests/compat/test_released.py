@@ -323,6 +323,28 @@ def test_a_publisher_outlasts_an_outage_of_weftd_and_leaves_no_will(session, suc
 
 
 @pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)
+@pytest.mark.parametrize("order", [(0, 1), (1, 0)])
+def test_an_upgrade_is_not_taken_for_the_end_of_a_required_subscriber(order, versions, cluster):
+    first, second = hosts = cluster.create(2, "--grace", "10m", voters=1)
+    for host in hosts:
+        cluster.start(host, weftd=versions["old"].weftd)
+    cluster.await_ready()
+    for version in "old", "new":
+        second.start(*versions[version].weft, "topics", "record", "t", "--dir", version).expect(" as recorder ")
+    subscriber = subscribe(second, "t")
+    publisher = first.start("weft", "pub", "--wait", 3, "t", stdin=subprocess.PIPE)
+    for number, host in enumerate([None, *(hosts[index] for index in order), second, first]):
+        if host:
+            cluster.stop(host)
+        os.write(publisher.popen.stdin.fileno(), b"%d\n" % number)
+        if host:
+            cluster.start(host, weftd=versions["new"].weftd)
+        subscriber.expect(f"t {number}")
+    publisher.popen.stdin.close()
+    assert publisher.wait() == 0
+
+
+@pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)
 def test_a_released_weftd_that_has_missed_a_recording_is_a_possible_loss(versions, cluster):
     first, second = cluster.up(2, voters=1)
     cluster.stop(second)
