@@ -306,7 +306,7 @@ static bool receive_extensions(struct topic_reader *reader, struct weft__decoder
 		end = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
 		count = weft__decode_uint(in, 4);
 	} else if (reader->required_count != TOPIC_REQUIRED_UNKNOWN) { /* an older version, or a restarted bridge */
-		return true;
+		return !reader->required_count || !topic_can_complete(reader->peer);
 	}
 	weft__topic_required_on_ack(reader, end, is_partial ? TOPIC_REQUIRED_UNKNOWN : (uint32_t)count);
 	return reader->required_count == TOPIC_REQUIRED_UNKNOWN || count >= reader->required_count;
@@ -350,7 +350,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->absorbs_bursts = fields.flags & TOPIC_ACK_ABSORBS;
 	/* A status can overtake it. Then it does not count the subscribers that were found in between. */
 	is_outdated = fields.flags & TOPIC_ACK_INCOMPLETE && topic_says(peer, TOPIC_STATUS_COMPLETE);
-	has_required = receive_extensions(reader, in, is_outdated || topic_is_recovering(peer));
+	has_required = receive_extensions(reader, in, is_outdated || topic_is_recovering(peer) || reader->awaited);
 	reader->has_answered = true;
 	reader->data_worker = fields.data_worker;
 	if (peer->member && fields.data_worker)
@@ -373,6 +373,11 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	if (!topic_is_held(reader) && !is_outdated) {
 		accept_ack(reader, acked);
 		reader->passed = topic_max(reader->passed, acked); /* acked is 0 while a later reader is new */
+	}
+	if (topic_awaits_seek(reader) && fields.received >= reader->recovery_end) {
+		reader->is_offer_due = true; /* it takes two offers to cause a seek */
+		if (seek)
+			weft__topic_reader_release(core, reader);
 	}
 	topic_touch(core, stream);
 	return true;

@@ -243,12 +243,19 @@ void weft__topic_reader_release(struct topic_core *core, struct topic_reader *re
 
 static void end_recovery(struct topic_core *core, struct topic_peer *peer)
 {
+	bool needs_seek = topic_is_bridge(peer) && !topic_is_timed_out(peer); /* see topic_awaits_seek */
+
 	weft__topic_peer_set_state(peer, peer->state.contact, TOPIC_RECOVERED);
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_reader *reader = weft__topic_reader_find(TOPIC_STREAM(at), peer);
 
-		if (reader && (reader->awaited || reader->is_required))
-			weft__topic_reader_release(core, reader);
+		if (!reader || !(reader->awaited || reader->is_required))
+			continue;
+		if (!needs_seek)
+			reader->awaited = 0;
+		reader->recovery_end = reader->cursor;
+		reader->is_offer_due = true; /* for the end, and for an acknowledgement that counts */
+		topic_touch(core, reader->stream);
 	}
 	weft__topic_interests_refresh(core, peer);
 	core->is_interest_due = true;
@@ -327,7 +334,8 @@ uint64_t weft__topic_interested_hosts(const struct topic_core *core, bool *are_c
 
 static void expire_reader(struct topic_core *core, struct topic_reader *reader)
 {
-	if (reader->awaited == TOPIC_AWAITED_UNKNOWN && reader->subscribers && !topic_is_away(reader->peer))
+	if (((reader->awaited == TOPIC_AWAITED_UNKNOWN && reader->subscribers) || topic_awaits_seek(reader)) &&
+	    !topic_is_away(reader->peer))
 		weft__topic_reader_release(core, reader);
 	if (!reader->awaited && !topic_is_away(reader->peer))
 		return;

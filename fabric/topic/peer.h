@@ -248,6 +248,16 @@ static inline bool topic_is_held(const struct topic_reader *reader)
 	return reader->awaited && !topic_is_timed_out(reader->peer);
 }
 
+/*
+ * The status that ends the recovery of a session's bridge can overtake acknowledgements from before it had met the other hosts. So
+ * the reader stays held until the bridge has found all subscribers, or has answered an offer with a seek. That must be a seek to
+ * recovery_end, since lower ones may be old too. A bridge seeks only if it makes no progress, so later messages wait.
+ */
+static inline bool topic_awaits_seek(const struct topic_reader *reader)
+{
+	return reader->awaited && !topic_is_recovering(reader->peer);
+}
+
 /* The reader's bytes no longer count against its peer's window. */
 static inline void topic_clear_unacked(struct topic_reader *reader)
 {

@@ -59,6 +59,7 @@ static bool may_send(const struct topic_reader *reader)
 {
 	return reader->peer && !topic_is_away(reader->peer) && reader->base != UINT64_MAX && !reader->is_closing &&
 	       reader->cursor < reader->stream->next && has_window(reader) && !topic_is_at_barrier(reader) &&
+	       !(topic_awaits_seek(reader) && reader->cursor >= reader->recovery_end) &&
 	       !(reader->stream->fan_out.trees && weft__topic_trees_hold_back(reader));
 }
 
@@ -247,9 +248,10 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	uint64_t start = topic_max(reader->start, topic_min(reader->acked, stream->next));
 	/* A restarted peer may not know the subscriber of an inherited interest yet. */
 	unsigned int required = reader->is_required && !topic_is_recovering(reader->peer) ? TOPIC_OFFER_REQUIRED : 0;
+	bool needs_seek = reader->base == UINT64_MAX || topic_awaits_seek(reader);
 	struct weft__encoder out = topic_frame(core, TOPIC_OFFER, stream->id, start);
 
-	weft__encode_uint(&out, reader->base == UINT64_MAX ? UINT64_MAX : reader->cursor, 8);
+	weft__encode_uint(&out, needs_seek ? UINT64_MAX : reader->cursor, 8);
 	weft__encode_uint(&out, is_end_withheld(reader) ? 0 : stream->end, 8);
 	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
 	weft__encode_text(&out, stream->topic);

@@ -238,8 +238,8 @@ struct topic_reader {
 	size_t unacked_bytes;
 	uint32_t lent_blocks, marked_blocks; /* not known to have arrived; and those of them that lie below mark */
 	uint64_t mark;
-	uint64_t generation; /* see close.c */
-	uint64_t epoch;      /* in which it was last sent a barrier: see topic_epoch_of */
+	uint64_t generation, recovery_end; /* see close.c; and topic_awaits_seek */
+	uint64_t epoch;                    /* in which it was last sent a barrier: see topic_epoch_of */
 	uint64_t heartbeat_ns, heard_ns, offered_ns, removal_deadline_ns;
 	uint64_t delayed_until_ns; /* for an aggregate; 0: not since the last one, or since it caught up */
 	uint64_t direct_messages;  /* that its host had sent when its last acknowledgement came through the router */

@@ -103,6 +103,12 @@ static void deliver(struct sim_link *link, struct topic_core *core, struct topic
 
 		if (sim.delays_closes && event->bytes[TOPIC_HEADER_BYTES - 1] == TOPIC_CLOSE)
 			continue;
+		if (sim.delays_local_acks && topic_is_bridge(peer) &&
+		    event->bytes[TOPIC_HEADER_BYTES - 1] == TOPIC_ACK) {
+			if (!sim.local_acks)
+				continue;
+			sim.local_acks--;
+		}
 		weft_list_remove(at);
 		weft__topic_receive(core, peer, event->bytes, event->message.len_bytes);
 		free(event);

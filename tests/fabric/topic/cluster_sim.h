@@ -49,6 +49,8 @@ struct cluster_sim {
 	bool drops_barriers;          /* between hosts. Each batch then counts as following a loss */
 	enum sim_hop delays_interest; /* its links take other frames only */
 	bool delays_acks;             /* between hosts, as if their lane were full */
+	unsigned int local_acks;      /* that sessions still take while delays_local_acks is set */
+	bool delays_local_acks;       /* later frames overtake them */
 	bool delays_closes;           /* within a host, later frames overtake them */
 	void (*on_refusal)(uint64_t); /* with the stream's id */
 	uint64_t broadcasts, damped, dropped_notices;

@@ -275,6 +275,24 @@ static void a_new_subscriber_does_not_stand_in_for_a_required_one_after_a_restar
 	finish_with_two();
 }
 
+static void nor_does_it_for_the_only_one(void)
+{
+	struct topic_subscription none = {0}, other = {.pattern = "reply", .depth = 1};
+
+	open_with_required_subscriber(&none);
+	sim_kill(1);
+	publish(1);
+	unsubscribe();
+	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &other));
+	sim.hosts[1].stays_incomplete = true;
+	sim_start(1);
+	run_for(SETTLE_NS);
+	sim.hosts[1].stays_incomplete = false;
+	run_for(2 * TOPIC_GRACE_NS);
+	CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 2);
+	finish(&other);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -288,6 +306,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_slow_subscriber_does_not_turn_the_end_of_another_into_a_loss),
 		SUITE_CASE(a_restart_neither_repeats_nor_hides_an_end),
 		SUITE_CASE(a_new_subscriber_does_not_stand_in_for_a_required_one_after_a_restart),
+		SUITE_CASE(nor_does_it_for_the_only_one),
 	};
 
 	return suite_main("required subscribers", cases, SUITE_COUNT(cases), argc, argv);
