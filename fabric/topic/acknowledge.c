@@ -132,6 +132,8 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	if (stream->was_required) {
 		weft__encode_uint(&out, stream->required_end, 8);
 		weft__encode_uint(&out, weft__topic_required_count(stream), 4);
+		if (stream->late_since.sequence)
+			weft__encode_uint(&out, weft__topic_required_late(stream), 4);
 	}
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
@@ -305,11 +307,13 @@ static bool receive_extensions(struct topic_reader *reader, struct weft__decoder
 	if (reader->tells_required_end) {
 		end = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
 		count = weft__decode_uint(in, 4);
+		reader->late_count = in->left_bytes ? (uint32_t)weft__decode_uint(in, 4) : 0;
 	} else if (reader->required_count != TOPIC_REQUIRED_UNKNOWN) { /* an older version, or a restarted bridge */
 		return !reader->required_count || !topic_can_complete(reader->peer);
 	}
 	weft__topic_required_on_ack(reader, end, is_partial ? TOPIC_REQUIRED_UNKNOWN : (uint32_t)count);
-	return reader->required_count == TOPIC_REQUIRED_UNKNOWN || count >= reader->required_count;
+	return reader->required_count == TOPIC_REQUIRED_UNKNOWN ||
+	       (count == TOPIC_REQUIRED_UNKNOWN ? 0 : count) >= reader->required_count;
 }
 
 bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,

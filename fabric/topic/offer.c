@@ -176,12 +176,14 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	if (!topic_is_fed_by(stream, peer) ||
 	    (stream->offer.generation && offer.generation > stream->offer.generation)) {
 		stream->offer.restarts = weft__topic_restarts_of_offer(core, &offer, known);
+		weft__topic_required_on_attach(core, stream, peer, &offer, known);
 		attach(core, stream, peer, start);
 	} else if (offer.sent == UINT64_MAX || (offer.sent > stream->next && !is_flush && !topic_is_stalled(stream) &&
 						!stream->receive.wanted_bytes)) {
 		note_lag(stream);
 	}
 	stream->offer.generation = topic_max(stream->offer.generation, offer.generation);
+	stream->excludes_late &= topic_offer_reports_own_restart(&offer, peer);
 	/* After attach, whose readers are owed everything from start on. Later ones are owed nothing that is on its way. */
 	stream->offer.head = topic_max(stream->offer.head, offer.head);
 	weft__topic_barrier_on_offer(stream, offer.barrier_version);

@@ -25,6 +25,20 @@ static uint32_t count_of(const struct topic_reader *reader)
 	return reader->required_count ?: reader->is_required && !reader->tells_required_end;
 }
 
+static uint32_t late_count_of(const struct topic_reader *reader)
+{
+	return (uint32_t)topic_min(reader->late_count, count_of(reader));
+}
+
+void weft__topic_required_mark_late(const struct topic_core *core, struct topic_reader *reader)
+{
+	const struct topic_restart *since = &reader->stream->late_since;
+	uint64_t age_ns = core->now_ns - reader->subscription->opened_ns;
+
+	reader->late_count = since->sequence && reader->start > since->sequence &&
+			     (!since->time_ns || age_ns <= core->now_ns - since->time_ns);
+}
+
 static bool is_published(const struct topic_stream *stream, uint64_t sequence)
 {
 	return sequence < topic_max(topic_head(stream), stream->offer.head);
@@ -65,8 +79,19 @@ void weft__topic_required_on_close(const struct topic_reader *reader)
 {
 	struct topic_stream *stream = reader->stream;
 
-	if (stream->end && reader->acked >= stream->end)
-		stream->required_finished = add_counts(stream->required_finished, count_of(reader));
+	if (!stream->end || reader->acked < stream->end)
+		return;
+	stream->required_finished = add_counts(stream->required_finished, count_of(reader));
+	stream->late_finished = add_counts(stream->late_finished, late_count_of(reader));
+}
+
+uint32_t weft__topic_required_late(const struct topic_stream *stream)
+{
+	uint32_t count = stream->late_finished;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		count = add_counts(count, late_count_of(TOPIC_READER(at)));
+	return count;
 }
 
 uint32_t weft__topic_required_count(const struct topic_stream *stream)
@@ -75,7 +100,30 @@ uint32_t weft__topic_required_count(const struct topic_stream *stream)
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		count = add_counts(count, count_of(TOPIC_READER(at)));
+	if (stream->excludes_late && count != TOPIC_REQUIRED_UNKNOWN)
+		count -= weft__topic_required_late(stream);
 	return count;
+}
+
+void weft__topic_required_on_attach(const struct topic_core *core, struct topic_stream *stream,
+				    const struct topic_peer *upstream, const struct topic_offer *offer, bool is_known)
+{
+	uint64_t sequence = 0;
+
+	if (core->is_bridge) {
+		stream->excludes_late = topic_offer_reports_own_restart(offer, upstream);
+		return;
+	}
+	for (unsigned int hop = 0; hop < TOPIC_RESTART_HOPS; hop++)
+		if (offer->restarts[hop].sequence)
+			sequence = topic_min(sequence ?: UINT64_MAX, offer->restarts[hop].sequence);
+	if (!sequence)
+		return;
+	stream->late_since = (struct topic_restart){sequence, is_known ? upstream->liveness.lost_ns : 0};
+	stream->late_finished = 0;
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		if (TOPIC_READER(at)->subscription)
+			weft__topic_required_mark_late(core, TOPIC_READER(at));
 }
 
 struct required_search {

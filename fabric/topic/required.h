@@ -9,6 +9,9 @@
  *
  * No interest is removed while another required subscriber remains behind the hop. So acknowledgements also count them, and a hop
  * reports a loss when the count falls or the end rises. Both are state and not events, so a restarted bridge repeats no report.
+ *
+ * A subscriber is late if it opened after its bridge had gone, and starts beyond the last acknowledged message. It must not stand in for
+ * one that ended meanwhile. So sessions count late subscribers too, and a restarted bridge leaves them out until upstream has compared.
  */
 #ifndef WEFT_TOPIC_REQUIRED_H
 #define WEFT_TOPIC_REQUIRED_H
@@ -24,6 +27,19 @@ void weft__topic_reader_abandon(struct topic_reader *reader);
 void weft__topic_required_on_close(const struct topic_reader *reader);
 /* For an acknowledgement. */
 uint32_t weft__topic_required_count(const struct topic_stream *stream);
+/* For a subscription's new reader, whose start advances afterwards. */
+void weft__topic_required_mark_late(const struct topic_core *core, struct topic_reader *reader);
+/* For a session's acknowledgement. */
+uint32_t weft__topic_required_late(const struct topic_stream *stream);
+/* For an offer that attaches the stream. is_known: the stream has been here before. */
+void weft__topic_required_on_attach(const struct topic_core *core, struct topic_stream *stream,
+				    const struct topic_peer *upstream, const struct topic_offer *offer, bool is_known);
+/* Whether the offer's sender has yet to accept an acknowledgement of this restarted bridge. */
+static inline bool topic_offer_reports_own_restart(const struct topic_offer *offer, const struct topic_peer *upstream)
+{
+	return offer->restarts[upstream->zone == TOPIC_ZONE_HOSTS ? TOPIC_SUBSCRIBER_BRIDGE : TOPIC_PUBLISHER_BRIDGE]
+		.sequence;
+}
 /* The successor of the reader's peer has to find as many. */
 void weft__topic_required_on_restart(struct topic_reader *reader);
 /* For a stream that an offer to a required reader has just opened, before it is matched. */

@@ -58,15 +58,15 @@ enum topic_link_use {
 
 /* offer.c: what its upstream's offers have said. */
 struct topic_stream_offer {
-	uint8_t data_worker;          /* the upstream's, as in topic_route */
-	bool is_from_old_session;     /* see topic_is_old_session; only a bridge sets it */
+	uint8_t data_worker;      /* the upstream's, as in topic_route */
+	bool is_from_old_session; /* see topic_is_old_session; only a bridge sets it */
+	enum { TOPIC_RESUME_EXACT, TOPIC_RESUME_IN_DOUBT } resumption; /* see tombstone.c */
 	uint64_t head;                /* after the newest message that the upstream knew */
 	uint64_t generation;          /* of the upstream's reader; 0: unknown */
 	struct topic_position lagged; /* where it stood when an offer last showed the sender ahead */
 	struct topic_restarts restarts;
 	/* Subscriptions that were open at resume_ns have had the stream before, and continue at resume_at; 0: none has. */
 	uint64_t resume_at, resume_ns;
-	enum { TOPIC_RESUME_EXACT, TOPIC_RESUME_IN_DOUBT } resumption; /* see tombstone.c */
 };
 
 /* receive.c */
@@ -212,8 +212,11 @@ struct topic_stream {
 	unsigned int readers_opened;
 	uint32_t required_finished; /* subscribers whose readers have closed at the end */
 	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;
-	bool was_required; /* by a subscriber or by upstream, so its acknowledgements have required_end */
-	bool is_in_will;   /* the session's saved will covers it */
+	bool was_required;  /* by a subscriber or by upstream, so its acknowledgements have required_end */
+	bool is_in_will;    /* the session's saved will covers it */
+	bool excludes_late; /* in a restarted bridge, until upstream has accepted an acknowledgement: see required.h */
+	uint32_t late_finished;          /* of required_finished */
+	struct topic_restart late_since; /* in a session. The time is 0 if the stream was not here before */
 	struct topic_node *node;
 	struct weft_hash_node by_id;
 
@@ -224,14 +227,14 @@ struct topic_stream {
 	uint8_t flags;           /* TOPIC_OFFER_PRIORITY, _LAZY, _CLOSED, _SCALED, _BURSTY and _ADAPTIVE */
 	uint8_t lane;
 
+	enum topic_check_state check;
 	enum topic_stream_state state;
 	struct topic_peer *upstream; /* changes with the state; NULL: published here, or lost */
 	enum topic_zone zone;        /* likewise; of the last upstream */
 	enum topic_obstacle obstacle;
 	enum topic_link_use link_use;
-	struct topic_stream_publish publish;
-	enum topic_check_state check;
 	uint64_t check_deadline_ns;
+	struct topic_stream_publish publish;
 	struct topic_stream_offer offer;
 	struct topic_stream_receive receive;
 	struct topic_stream_ack ack;

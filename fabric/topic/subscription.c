@@ -50,6 +50,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	if (stream->offer.resume_at && subscription->opened_ns <= stream->offer.resume_ns)
 		resume(reader);
 	reader->gapless_from = reader->cursor;
+	weft__topic_required_mark_late(core, reader);
 	weft__topic_stream_rewind(stream, reader->cursor);
 	topic_touch(core, stream);
 }

@@ -233,7 +233,7 @@ struct topic_reader {
 	struct weft_loan *partial; /* the message at cursor, while offset bytes of it are sent */
 	uint32_t offset;
 	uint32_t slice_bytes; /* the longest lent fragment that its peer takes; 0: none */
-	uint32_t subscribers, required_count;
+	uint32_t subscribers, required_count, late_count;
 	uint32_t unacked_frames; /* the window of a reader that does not block */
 	size_t unacked_bytes;
 	uint32_t lent_blocks, marked_blocks; /* not known to have arrived; and those of them that lie below mark */

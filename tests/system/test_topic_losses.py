@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """A subscriber is told of a loss also where it has never heard of the publisher."""
+import itertools
 import json
 import shutil
 import signal
@@ -57,6 +58,13 @@ with weft.Node() as node, node.publisher("t") as publisher:
             print("delivered", number)
         except weft.Error:
             print("failed", number)
+"""
+REQUIRED_SUBSCRIBER = """
+import weft
+with weft.Node() as node, node.subscribe("t", required=True) as subscriber:
+    print("subscribed")
+    for message in subscriber:
+        print("took", bytes(message.data).decode())
 """
 
 
@@ -450,3 +458,32 @@ def test_a_recorder_that_dies_beside_another_while_weftd_is_down_fails_the_publi
     dying.popen.wait()
     cluster.start(hosts[restarted])
     session.expect("failed 2" if is_behind else "delivered 2")
+
+
+@pytest.mark.parametrize("dies", [True, False])
+def test_a_late_required_subscriber_does_not_stand_in_for_another(cluster, dies):
+    def required():
+        process = second.start("/usr/bin/python3", "-u", "-c", REQUIRED_SUBSCRIBER,
+                               env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+        process.expect("subscribed")
+        return process
+
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    early, staying, bystander = required(), required(), subscribe(second, "other")
+    publisher = publish(first, "t", "--wait", 2)
+    publisher.send(1, 1)
+    early.expect("took 1")
+    bystander.popen.send_signal(signal.SIGSTOP)  # so that the next weftd stays incomplete
+    cluster.kill(second)
+    early.popen.send_signal(signal.SIGKILL if dies else signal.SIGSTOP)
+    publisher.send(2, 2)
+    cluster.start(second)
+    staying.expect("took 2")
+    late, numbers = required(), itertools.count(3)
+    eventually(lambda: publisher.send(number := next(numbers), number) or "took" in late.stdout, "its first message")
+    publisher.popen.stdin.close()
+    for process in early, bystander:
+        process.popen.send_signal(signal.SIGCONT)
+    assert publisher.popen.wait(60) == (1 if dies else 0)
+    if not dies:
+        early.expect("took 2")

@@ -293,6 +293,39 @@ static void nor_does_it_for_the_only_one(void)
 	finish(&other);
 }
 
+static void step_with_second(bool takes, uint64_t duration_ns)
+{
+	for (uint64_t end_ns = sim.now_ns + duration_ns; sim.now_ns < end_ns; sim_step())
+		while (takes && weft__topic_take(CLIENT, &second))
+			continue;
+}
+
+/* The first subscriber takes nothing, so both restarts find the same message unacknowledged. */
+static void a_subscriber_that_joins_around_restarts_is_no_loss(void)
+{
+	for (unsigned int run = 0; run < 2 * 2; run++) {
+		struct topic_subscription none = {0};
+
+		open_with_required_subscriber(&none);
+		second = (struct topic_subscription){.pattern = "reply", .is_required = true};
+		second_host = 0;
+		for (unsigned int round = 0; round < 2; round++) {
+			publish(1);
+			step_with_second(round, SETTLE_NS);
+			sim_kill(run & 1);
+			step_with_second(round, 100 * SIM_MS);
+			CU_ASSERT_FATAL(round || run & 2 || weft__topic_subscribe(CLIENT, &second));
+			sim_start(run & 1);
+			step_with_second(round, 2 * TOPIC_GRACE_NS);
+			CU_ASSERT_FATAL(round || !(run & 2) || weft__topic_subscribe(CLIENT, &second));
+			step_with_second(true, SETTLE_NS);
+		}
+		run_with_second(SETTLE_NS);
+		CU_ASSERT(replies == 3 && weft__topic_stream_owed(publishers[1]) == 0);
+		finish_with_two();
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -307,6 +340,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_restart_neither_repeats_nor_hides_an_end),
 		SUITE_CASE(a_new_subscriber_does_not_stand_in_for_a_required_one_after_a_restart),
 		SUITE_CASE(nor_does_it_for_the_only_one),
+		SUITE_CASE(a_subscriber_that_joins_around_restarts_is_no_loss),
 	};
 
 	return suite_main("required subscribers", cases, SUITE_COUNT(cases), argc, argv);
