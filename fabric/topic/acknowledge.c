@@ -4,6 +4,7 @@
  */
 #include "topic/required.h"
 #include "topic/restart.h"
+#include "topic/uncounted.h"
 
 #include <weft/hash.h>
 
@@ -100,6 +101,19 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 		       : 2 * TOPIC_LAZY_DELAY_NS;
 }
 
+static void encode_required(const struct topic_stream *stream, struct weft__encoder *out)
+{
+	const struct topic_uncounted uncounted = weft__topic_uncounted(stream);
+
+	weft__encode_uint(out, stream->required_end, 8);
+	weft__encode_uint(out, weft__topic_required_count(stream), 4);
+	if (!uncounted.version)
+		return;
+	weft__encode_uint(out, uncounted.version, 4);
+	weft__encode_uint(out, uncounted.count, 4);
+	weft__encode_uint(out, uncounted.start, 8);
+}
+
 static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack,
 		    const struct topic_blocker *blocker)
 {
@@ -129,12 +143,8 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 		weft__topic_receipts_encode(stream, &out);
 	if (more_flags)
 		weft__encode_uint(&out, more_flags, 1);
-	if (stream->was_required) {
-		weft__encode_uint(&out, stream->required_end, 8);
-		weft__encode_uint(&out, weft__topic_required_count(stream), 4);
-		if (stream->late_since.sequence)
-			weft__encode_uint(&out, weft__topic_required_late(stream), 4);
-	}
+	if (stream->was_required)
+		encode_required(stream, &out);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
@@ -182,6 +192,10 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		topic_note_link(stream, TOPIC_LINK_STARVED);
 		topic_wake_at(core, stream, core->now_ns + TOPIC_HEARTBEAT_NS);
 		return;
+	}
+	if (stream->uncounted.version && !stream->offer.generation) { /* version 0.4.0 and older confirm nothing */
+		weft__topic_uncounted_confirm(stream);
+		topic_touch(core, stream);
 	}
 	stream->ack.bytes = stream->queue.small_bytes + stream->queue.large_bytes;
 	stream->ack.last = ack;
@@ -296,24 +310,30 @@ static void note_obstacles(struct topic_core *core, struct topic_reader *reader,
 }
 
 /* is_partial: the peer may not have found all subscribers. False: it has found fewer required ones than before. */
-static bool receive_extensions(struct topic_reader *reader, struct weft__decoder *in, bool is_partial)
+static bool receive_extensions(const struct topic_core *core, struct topic_reader *reader, struct weft__decoder *in,
+			       bool is_partial)
 {
-	uint64_t flags, end = 0, count = 0;
+	struct topic_required_ack required = {.is_partial = is_partial};
+	uint64_t flags;
 
 	weft__topic_receipts_receive(reader, in);
 	flags = in->left_bytes ? weft__decode_uint(in, 1) : 0;
 	reader->is_adaptable = flags & TOPIC_ACK_ADAPTS;
 	reader->tells_required_end = flags & TOPIC_ACK_REQUIRED_END;
 	if (reader->tells_required_end) {
-		end = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
-		count = weft__decode_uint(in, 4);
-		reader->late_count = in->left_bytes ? (uint32_t)weft__decode_uint(in, 4) : 0;
-	} else if (reader->required_count != TOPIC_REQUIRED_UNKNOWN) { /* an older version, or a restarted bridge */
+		required.end = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
+		required.count = (uint32_t)weft__decode_uint(in, 4);
+		if (in->left_bytes) {
+			required.uncounted.version = (uint32_t)weft__decode_uint(in, 4);
+			required.uncounted.count = (uint32_t)weft__decode_uint(in, 4);
+			required.uncounted.start = weft__decode_uint(in, 8);
+		}
+	} else if (reader->required_count != TOPIC_REQUIRED_UNKNOWN) {
+		weft__topic_required_on_plain_ack(reader, is_partial);
 		return !reader->required_count || !topic_can_complete(reader->peer);
 	}
-	weft__topic_required_on_ack(reader, end, is_partial ? TOPIC_REQUIRED_UNKNOWN : (uint32_t)count);
-	return reader->required_count == TOPIC_REQUIRED_UNKNOWN ||
-	       (count == TOPIC_REQUIRED_UNKNOWN ? 0 : count) >= reader->required_count;
+	weft__topic_required_on_ack(core, reader, &required);
+	return !reader->recount.acked;
 }
 
 bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,
@@ -354,7 +374,8 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->absorbs_bursts = fields.flags & TOPIC_ACK_ABSORBS;
 	/* A status can overtake it. Then it does not count the subscribers that were found in between. */
 	is_outdated = fields.flags & TOPIC_ACK_INCOMPLETE && topic_says(peer, TOPIC_STATUS_COMPLETE);
-	has_required = receive_extensions(reader, in, is_outdated || topic_is_recovering(peer) || reader->awaited);
+	has_required = receive_extensions(core, reader, in,
+					  is_outdated || topic_is_recovering(peer) || reader->awaited);
 	reader->has_answered = true;
 	reader->data_worker = fields.data_worker;
 	if (peer->member && fields.data_worker)

@@ -6,6 +6,7 @@
 #include "topic/loss.h"
 #include "topic/required.h"
 #include "topic/restart.h"
+#include "topic/uncounted.h"
 
 #include <weft/problem.h>
 
@@ -36,6 +37,7 @@ bool weft__topic_offer_decode(struct weft__decoder *in, struct topic_offer *out)
 		out->restarts[hop].sequence = topic_min(weft__decode_uint(in, 8), TOPIC_SEQUENCE_MAX);
 		out->restarts[hop].age_ns = topic_min(weft__decode_uint(in, 8), INT64_MAX);
 	}
+	out->counted_version = (uint32_t)weft__decode_uint(in, 4);
 	return out->producer.offset < TOPIC_SEQUENCE_MAX;
 }
 
@@ -112,9 +114,10 @@ static void set_up(struct topic_core *core, struct topic_stream *stream, uint64_
 	stream->producer = offer->producer;
 	if (tombstone) {
 		stream->owed = tombstone->owed;
-		stream->end = tombstone->lost_ns == WEFT_NEVER ? tombstone->next : 0;
-		stream->offer.resume_ns = tombstone->lost_ns;
-		stream->offer.resume_at = tombstone->lost_ns && !stream->end ? tombstone->next : 0;
+		stream->end = tombstone->has_ended ? tombstone->next : 0;
+		stream->required_finished = tombstone->has_ended ? tombstone->required_count : 0;
+		stream->offer.resume_ns = tombstone->has_ended ? WEFT_NEVER : tombstone->lost_ns;
+		stream->offer.resume_at = !stream->end && tombstone->lost_ns ? tombstone->next : 0;
 	} else if ((stream->offer.resume_ns = weft__topic_tombstone_horizon(core, offer))) {
 		stream->offer.resume_at = offer->end ?: topic_max(start, offer->head);
 		stream->offer.resumption = TOPIC_RESUME_IN_DOUBT;
@@ -176,14 +179,14 @@ bool weft__topic_offer_receive(struct topic_core *core, struct topic_peer *peer,
 	if (!topic_is_fed_by(stream, peer) ||
 	    (stream->offer.generation && offer.generation > stream->offer.generation)) {
 		stream->offer.restarts = weft__topic_restarts_of_offer(core, &offer, known);
-		weft__topic_required_on_attach(core, stream, peer, &offer, known);
 		attach(core, stream, peer, start);
 	} else if (offer.sent == UINT64_MAX || (offer.sent > stream->next && !is_flush && !topic_is_stalled(stream) &&
 						!stream->receive.wanted_bytes)) {
 		note_lag(stream);
 	}
 	stream->offer.generation = topic_max(stream->offer.generation, offer.generation);
-	stream->excludes_late &= topic_offer_reports_own_restart(&offer, peer);
+	if (offer.counted_version && offer.counted_version == stream->uncounted.version)
+		weft__topic_uncounted_confirm(stream);
 	/* After attach, whose readers are owed everything from start on. Later ones are owed nothing that is on its way. */
 	stream->offer.head = topic_max(stream->offer.head, offer.head);
 	weft__topic_barrier_on_offer(stream, offer.barrier_version);

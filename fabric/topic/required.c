@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/required.h"
 
+#include "topic/uncounted.h"
+
 #define REMOVAL_WAIT_NS UINT64_C(1000000000)
 
 void weft__topic_reader_set_required(struct topic_reader *reader, bool is_required)
@@ -23,20 +25,6 @@ static uint32_t add_counts(uint32_t a, uint32_t b)
 static uint32_t count_of(const struct topic_reader *reader)
 {
 	return reader->required_count ?: reader->is_required && !reader->tells_required_end;
-}
-
-static uint32_t late_count_of(const struct topic_reader *reader)
-{
-	return (uint32_t)topic_min(reader->late_count, count_of(reader));
-}
-
-void weft__topic_required_mark_late(const struct topic_core *core, struct topic_reader *reader)
-{
-	const struct topic_restart *since = &reader->stream->late_since;
-	uint64_t age_ns = core->now_ns - reader->subscription->opened_ns;
-
-	reader->late_count = since->sequence && reader->start > since->sequence &&
-			     (!since->time_ns || age_ns <= core->now_ns - since->time_ns);
 }
 
 static bool is_published(const struct topic_stream *stream, uint64_t sequence)
@@ -62,7 +50,10 @@ void weft__topic_reader_abandon(struct topic_reader *reader)
 	bool is_reported = reader->required_end && !reader->required_count; /* by an acknowledgement */
 	uint64_t acked = reader->acked;
 
+	if (reader->recount.acked && !is_reported)
+		report_loss(reader->stream, reader->recount.acked);
 	reader->required_count = 0;
+	reader->recount.acked = 0;
 	if (!reader->is_required)
 		return;
 	/* Progress that came up a tree does not say where the subscriber ended. */
@@ -82,16 +73,7 @@ void weft__topic_required_on_close(const struct topic_reader *reader)
 	if (!stream->end || reader->acked < stream->end)
 		return;
 	stream->required_finished = add_counts(stream->required_finished, count_of(reader));
-	stream->late_finished = add_counts(stream->late_finished, late_count_of(reader));
-}
-
-uint32_t weft__topic_required_late(const struct topic_stream *stream)
-{
-	uint32_t count = stream->late_finished;
-
-	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		count = add_counts(count, late_count_of(TOPIC_READER(at)));
-	return count;
+	weft__topic_uncounted_keep(reader);
 }
 
 uint32_t weft__topic_required_count(const struct topic_stream *stream)
@@ -100,30 +82,7 @@ uint32_t weft__topic_required_count(const struct topic_stream *stream)
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		count = add_counts(count, count_of(TOPIC_READER(at)));
-	if (stream->excludes_late && count != TOPIC_REQUIRED_UNKNOWN)
-		count -= weft__topic_required_late(stream);
 	return count;
-}
-
-void weft__topic_required_on_attach(const struct topic_core *core, struct topic_stream *stream,
-				    const struct topic_peer *upstream, const struct topic_offer *offer, bool is_known)
-{
-	uint64_t sequence = 0;
-
-	if (core->is_bridge) {
-		stream->excludes_late = topic_offer_reports_own_restart(offer, upstream);
-		return;
-	}
-	for (unsigned int hop = 0; hop < TOPIC_RESTART_HOPS; hop++)
-		if (offer->restarts[hop].sequence)
-			sequence = topic_min(sequence ?: UINT64_MAX, offer->restarts[hop].sequence);
-	if (!sequence)
-		return;
-	stream->late_since = (struct topic_restart){sequence, is_known ? upstream->liveness.lost_ns : 0};
-	stream->late_finished = 0;
-	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		if (TOPIC_READER(at)->subscription)
-			weft__topic_required_mark_late(core, TOPIC_READER(at));
 }
 
 struct required_search {
@@ -156,8 +115,6 @@ void weft__topic_required_on_open(struct topic_core *core, struct topic_stream *
 
 	stream->was_required = true;
 	weft__topic_index_patterns(&core->index, stream->topic, search_pattern, &search);
-	if (!core->is_bridge && stream->next == stream->end) /* it has finished before, and gets no readers again */
-		stream->required_finished = search.found;
 	if (!search.found && !core->is_incomplete && !announces_wildcard(upstream))
 		stream->required_end = stream->next;
 }
@@ -166,6 +123,9 @@ void weft__topic_required_on_restart(struct topic_reader *reader)
 {
 	reader->required_count = count_of(reader);
 	reader->tells_required_end = false;
+	reader->recount.found = 0;
+	if (!reader->recount.acked && reader->required_count && reader->required_count != TOPIC_REQUIRED_UNKNOWN)
+		reader->recount.acked = topic_max(reader->passed, reader->start);
 }
 
 static bool has_restarted(const struct topic_stream *stream)
@@ -174,15 +134,50 @@ static bool has_restarted(const struct topic_stream *stream)
 	       stream->offer.restarts.of[TOPIC_SUBSCRIBER_BRIDGE].time_ns;
 }
 
-void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end, uint32_t count)
+/*
+ * Ends the search when all earlier subscribers have been found, or when the peer has no more to find. In the second case, uncounted
+ * ones replace them if they get all unacknowledged messages. Otherwise the missing one may only be stopped.
+ */
+static void recount(struct topic_reader *reader, const struct topic_required_ack *ack, bool has_ended)
 {
-	uint64_t acked = topic_max(reader->passed, reader->start), risen = end > reader->required_end ? end : 0;
-	uint32_t before = reader->required_count;
+	struct topic_recount *search = &reader->recount;
+	bool is_known = ack->count != TOPIC_REQUIRED_UNKNOWN;
+	uint32_t found = is_known ? ack->count - (uint32_t)topic_min(ack->uncounted.count, ack->count) : search->found;
+	uint32_t ended = search->found - (uint32_t)topic_min(found, search->found);
+
+	/* An end with no other trace is that of an earlier subscriber, unless a new one has come and gone. */
+	if (!ended && has_ended && (ack->uncounted.count || !ack->uncounted.version)) {
+		ended = 1;
+		found -= !is_known && found; /* or the next count shows it again */
+	}
+	reader->required_count -= (uint32_t)topic_min(ended, reader->required_count);
+	search->found = found;
+	if (found < reader->required_count) {
+		if (ack->is_partial || !is_known)
+			return;
+		if (ack->count < reader->required_count || ack->uncounted.start > search->acked)
+			report_loss(reader->stream, search->acked);
+	}
+	search->acked = 0;
+}
+
+void weft__topic_required_on_ack(const struct topic_core *core, struct topic_reader *reader,
+				 const struct topic_required_ack *ack)
+{
+	uint64_t acked = topic_max(reader->passed, reader->start), end = ack->end;
+	uint64_t risen = end > reader->required_end ? end : 0;
+	uint32_t before = reader->required_count, count = ack->is_partial ? TOPIC_REQUIRED_UNKNOWN : ack->count;
 	/* A new reader is also told of ends from before its time. After a restart, the hop before this one judges them. */
 	bool has_ended = risen >= acked && (reader->has_answered || !count);
+	bool was_recounting = reader->recount.acked;
 
-	if (count != TOPIC_REQUIRED_UNKNOWN || has_ended) /* otherwise a later count is compared with the last one */
-		reader->required_count = count;
+	if (was_recounting)
+		recount(reader, ack, has_ended);
+	/* Otherwise a later count is compared with the last one. */
+	if (count != TOPIC_REQUIRED_UNKNOWN || (has_ended && !was_recounting)) {
+		reader->required_count = before == TOPIC_REQUIRED_UNKNOWN ? count : ack->count;
+		weft__topic_uncounted_on_ack(core, reader, ack->uncounted);
+	}
 	has_ended |= before != TOPIC_REQUIRED_UNKNOWN && reader->required_count < before;
 	reader->required_end = topic_max(reader->required_end, end);
 	if (reader->is_required && has_ended)
@@ -191,6 +186,15 @@ void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end, uint
 		risen = 0;
 	if (reader->required_count != before || risen)
 		tell_upstream(reader->stream, risen);
+}
+
+void weft__topic_required_on_plain_ack(struct topic_reader *reader, bool is_partial)
+{
+	if (is_partial || !reader->recount.acked)
+		return;
+	if (!reader->is_required) /* its interest has ended after the grace time */
+		weft__topic_reader_abandon(reader);
+	reader->recount.acked = 0;
 }
 
 bool weft__topic_required_defers_removal(struct topic_core *core, struct topic_reader *reader)

@@ -10,8 +10,8 @@
  * No interest is removed while another required subscriber remains behind the hop. So acknowledgements also count them, and a hop
  * reports a loss when the count falls or the end rises. Both are state and not events, so a restarted bridge repeats no report.
  *
- * A subscriber is late if it opened after its bridge had gone, and starts beyond the last acknowledged message. It must not stand in for
- * one that ended meanwhile. So sessions count late subscribers too, and a restarted bridge leaves them out until upstream has compared.
+ * A subscriber that dies while its bridge is down leaves no end. So after a restart, the hop before the bridge keeps the last count
+ * until as many subscribers have been found again, without the new ones (uncounted.h).
  */
 #ifndef WEFT_TOPIC_REQUIRED_H
 #define WEFT_TOPIC_REQUIRED_H
@@ -20,6 +20,14 @@
 
 #define TOPIC_REQUIRED_UNKNOWN UINT32_MAX /* as a count: a hop has yet to hear from some of its peers */
 
+/* The fields of an acknowledgement. */
+struct topic_required_ack {
+	uint64_t end;
+	uint32_t count;
+	bool is_partial; /* the peer may not have found all subscribers */
+	struct topic_uncounted uncounted;
+};
+
 void weft__topic_reader_set_required(struct topic_reader *reader, bool is_required);
 /* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
 void weft__topic_reader_abandon(struct topic_reader *reader);
@@ -27,26 +35,16 @@ void weft__topic_reader_abandon(struct topic_reader *reader);
 void weft__topic_required_on_close(const struct topic_reader *reader);
 /* For an acknowledgement. */
 uint32_t weft__topic_required_count(const struct topic_stream *stream);
-/* For a subscription's new reader, whose start advances afterwards. */
-void weft__topic_required_mark_late(const struct topic_core *core, struct topic_reader *reader);
-/* For a session's acknowledgement. */
-uint32_t weft__topic_required_late(const struct topic_stream *stream);
-/* For an offer that attaches the stream. is_known: the stream has been here before. */
-void weft__topic_required_on_attach(const struct topic_core *core, struct topic_stream *stream,
-				    const struct topic_peer *upstream, const struct topic_offer *offer, bool is_known);
-/* Whether the offer's sender has yet to accept an acknowledgement of this restarted bridge. */
-static inline bool topic_offer_reports_own_restart(const struct topic_offer *offer, const struct topic_peer *upstream)
-{
-	return offer->restarts[upstream->zone == TOPIC_ZONE_HOSTS ? TOPIC_SUBSCRIBER_BRIDGE : TOPIC_PUBLISHER_BRIDGE]
-		.sequence;
-}
 /* The successor of the reader's peer has to find as many. */
 void weft__topic_required_on_restart(struct topic_reader *reader);
 /* For a stream that an offer to a required reader has just opened, before it is matched. */
 void weft__topic_required_on_open(struct topic_core *core, struct topic_stream *stream,
 				  const struct topic_peer *upstream);
-/* With the fields of an acknowledgement, before its others are applied. */
-void weft__topic_required_on_ack(struct topic_reader *reader, uint64_t end, uint32_t count);
+/* Before the acknowledgement's other fields are applied. */
+void weft__topic_required_on_ack(const struct topic_core *core, struct topic_reader *reader,
+				 const struct topic_required_ack *ack);
+/* For an acknowledgement without those fields: of an older version, or of a restarted bridge with no required subscriber. */
+void weft__topic_required_on_plain_ack(struct topic_reader *reader, bool is_partial);
 /* Whether the removal of the reader's interest still waits. It then has a removal_deadline_ns. */
 bool weft__topic_required_defers_removal(struct topic_core *core, struct topic_reader *reader);
 /* A reader for which the removal of the peer's interest would report a loss now, or NULL. */

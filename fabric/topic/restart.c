@@ -17,12 +17,14 @@ void weft__topic_restart_encode(const struct topic_core *core, const struct topi
 	const struct topic_restart *restarts = reader->restarts.of;
 	unsigned int count = TOPIC_RESTART_HOPS;
 
-	while (count && !restarts[count - 1].time_ns)
+	while (count && !restarts[count - 1].time_ns && !reader->counted_version)
 		count--;
 	for (const struct topic_restart *restart = restarts; restart < restarts + count; restart++) {
 		weft__encode_uint(out, restart->time_ns ? restart->sequence : 0, 8);
 		weft__encode_uint(out, restart->time_ns ? core->now_ns - restart->time_ns : 0, 8);
 	}
+	if (reader->counted_version)
+		weft__encode_uint(out, reader->counted_version, 4);
 }
 
 struct topic_restarts weft__topic_restarts_of_offer(const struct topic_core *core, const struct topic_offer *offer,

@@ -212,11 +212,9 @@ struct topic_stream {
 	unsigned int readers_opened;
 	uint32_t required_finished; /* subscribers whose readers have closed at the end */
 	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;
-	bool was_required;  /* by a subscriber or by upstream, so its acknowledgements have required_end */
-	bool is_in_will;    /* the session's saved will covers it */
-	bool excludes_late; /* in a restarted bridge, until upstream has accepted an acknowledgement: see required.h */
-	uint32_t late_finished;          /* of required_finished */
-	struct topic_restart late_since; /* in a session. The time is 0 if the stream was not here before */
+	bool was_required; /* by a subscriber or by upstream, so its acknowledgements have required_end */
+	bool is_in_will;   /* the session's saved will covers it */
+	struct topic_uncounted uncounted; /* the version is for all readers, and the rest for required_finished */
 	struct topic_node *node;
 	struct weft_hash_node by_id;
 

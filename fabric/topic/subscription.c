@@ -7,6 +7,7 @@
 #include "topic/restart.h"
 #include "topic/run.h"
 #include "topic/sync.h"
+#include "topic/uncounted.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -24,6 +25,7 @@ static void resume(struct topic_reader *reader)
 void weft__topic_subscription_match(struct topic_core *core, struct topic_subscription *subscription,
 				    struct topic_stream *stream)
 {
+	bool is_older = core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns;
 	struct topic_reader *reader;
 
 	if (topic_is_orphan(stream) || weft__is_replay_hidden(stream->topic, subscription->pattern))
@@ -43,14 +45,15 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	reader->is_blocking = !subscription->depth;
 	weft__topic_reader_set_required(reader, subscription->is_required);
 	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
-	if (core->now_ns - subscription->opened_ns > core->now_ns - stream->opened_ns)
+	if (is_older)
 		reader->start = 1;
 	reader->start = topic_min(reader->start, weft__topic_restart_owed(core, stream, subscription));
 	reader->cursor = reader->acked = reader->start - topic_min(subscription->history, reader->start - 1);
 	if (stream->offer.resume_at && subscription->opened_ns <= stream->offer.resume_ns)
 		resume(reader);
+	else if (reader->is_required && !is_older)
+		weft__topic_uncounted_add(core, reader);
 	reader->gapless_from = reader->cursor;
-	weft__topic_required_mark_late(core, reader);
 	weft__topic_stream_rewind(stream, reader->cursor);
 	topic_touch(core, stream);
 }

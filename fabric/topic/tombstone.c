@@ -7,7 +7,8 @@
  * it is both outnumbered and old. The session remembers how far back it has forgotten. An unknown stream from before that time is
  * in doubt: its messages so far are not delivered, and both ends are told that they may be missing.
  */
-#include "topic/protocol.h"
+#include "topic/required.h"
+#include "topic/uncounted.h"
 
 #include <weft/hash.h>
 
@@ -77,10 +78,10 @@ bool weft__topic_tombstone_add(struct topic_core *core, const struct topic_strea
 		return false;
 	entry = probe(core, &all->young, stream->id);
 	all->young.count += !entry->next;
-	*entry = (struct topic_tombstone){stream->id, stream->next, stream->owed, stream->ended_ns};
+	*entry = (struct topic_tombstone){stream->id, stream->next, !!stream->end, stream->owed, {stream->ended_ns}};
 	all->young.newest.any_ns = core->now_ns;
 	if (stream->end)
-		entry->lost_ns = WEFT_NEVER;
+		entry->required_count = weft__topic_required_count(stream) - weft__topic_uncounted(stream).count;
 	else if (weft_list_empty(&stream->readers))
 		entry->lost_ns = 0;
 	else

@@ -11,6 +11,7 @@
 #include "topic/frames.h"
 #include "topic/index.h"
 #include "topic/queue.h"
+#include "topic/restart_types.h"
 #include "trace/trace.h"
 
 #include <weft/access.h>
@@ -192,19 +193,6 @@ struct topic_reader_tree {
 	uint64_t resume_bytes; /* if it drops and is outside: what the trees must have carried before it is sent more */
 };
 
-/* restart.h: the subscriptions that were open at time_ns are owed the messages from sequence on. */
-struct topic_restart {
-	uint64_t sequence;
-	uint64_t time_ns; /* may wrap: only ages are compared. 0: there has been no restart */
-};
-
-enum topic_restart_hop { TOPIC_PUBLISHER_BRIDGE, TOPIC_SUBSCRIBER_BRIDGE, TOPIC_RESTART_HOPS };
-
-/* The latest restart of each bridge on a stream's route. */
-struct topic_restarts {
-	struct topic_restart of[TOPIC_RESTART_HOPS];
-};
-
 struct topic_reader {
 	struct weft_list link;
 	struct topic_stream *stream;
@@ -233,8 +221,9 @@ struct topic_reader {
 	struct weft_loan *partial; /* the message at cursor, while offset bytes of it are sent */
 	uint32_t offset;
 	uint32_t slice_bytes; /* the longest lent fragment that its peer takes; 0: none */
-	uint32_t subscribers, required_count, late_count;
-	uint32_t unacked_frames; /* the window of a reader that does not block */
+	uint32_t subscribers, required_count;
+	uint32_t counted_version; /* of uncounted, for its offers; 0: there is nothing to confirm */
+	uint32_t unacked_frames;  /* the window of a reader that does not block */
 	size_t unacked_bytes;
 	uint32_t lent_blocks, marked_blocks; /* not known to have arrived; and those of them that lie below mark */
 	uint64_t mark;
@@ -260,6 +249,8 @@ struct topic_reader {
 	uint64_t required_end, passed;   /* of the peer's stream; and the highest acked that no tree has carried */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
 	struct topic_restarts restarts;
+	struct topic_uncounted uncounted; /* of required_count */
+	struct topic_recount recount;
 	struct topic_reader_tree tree;
 };
 
@@ -290,6 +281,7 @@ struct topic_offer {
 	struct {
 		uint64_t sequence, age_ns; /* see restart.h; the sequence is 0 without a restart */
 	} restarts[TOPIC_RESTART_HOPS];
+	uint32_t counted_version; /* see uncounted.h */
 	uint8_t flags, data_worker;
 	char topic[WEFT_TOPIC_NAME_MAX + 1];
 };
@@ -308,9 +300,13 @@ struct topic_heap {
 /* A stream that a session has freed. */
 struct topic_tombstone {
 	uint64_t id;
-	uint64_t next; /* 0: the entry is free */
+	uint64_t next : 63;     /* 0: the entry is free */
+	uint64_t has_ended : 1; /* at next */
 	uint64_t owed;
-	uint64_t lost_ns; /* when its readers lost their upstream; 0: it had none; WEFT_NEVER: it has ended at next */
+	union {
+		uint64_t lost_ns;        /* when its readers lost their upstream; 0: it had none */
+		uint32_t required_count; /* instead, if it has ended */
+	};
 };
 
 /* The newest of some tombstones, and the newest whose readers have not seen the end. 0: there is none. */

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * The state that readers and streams keep for the restart of a bridge.
+ */
+#ifndef WEFT_TOPIC_RESTART_TYPES_H
+#define WEFT_TOPIC_RESTART_TYPES_H
+
+#include <stdint.h>
+
+/* restart.h: the subscriptions that were open at time_ns are owed the messages from sequence on. */
+struct topic_restart {
+	uint64_t sequence;
+	uint64_t time_ns; /* may wrap: only ages are compared. 0: there has been no restart */
+};
+
+enum topic_restart_hop { TOPIC_PUBLISHER_BRIDGE, TOPIC_SUBSCRIBER_BRIDGE, TOPIC_RESTART_HOPS };
+
+/* The latest restart of each bridge on a stream's route. */
+struct topic_restarts {
+	struct topic_restart of[TOPIC_RESTART_HOPS];
+};
+
+/* uncounted.h: required subscribers that the publisher may not have counted. */
+struct topic_uncounted {
+	uint64_t start; /* the highest of their first messages */
+	uint32_t count;
+	uint32_t version; /* changes when one is added. 0: the publisher has confirmed all */
+};
+
+/* required.c: the search for the required subscribers of a peer that has restarted. */
+struct topic_recount {
+	uint64_t acked; /* by its predecessor; 0: there is no search */
+	uint32_t found; /* by its latest acknowledgement */
+};
+
+#endif

@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/*
+ * After a bridge has restarted, its upstream compares the number of required subscribers with the last one (required.h). A new
+ * subscriber must not make up for one that has died meanwhile. So it is uncounted until the publisher confirms that it has counted it.
+ *
+ * Each hop acknowledges the sum of its uncounted subscribers, with a version that changes when one is added. The publisher returns
+ * the version in an offer. A hop whose version is still the same does likewise for its own peers. A
+ * confirmation that is lost with a bridge can only cause a needless failure.
+ *
+ * A subscriber that is older than the publisher is owed all messages, and needs no confirmation.
+ */
+#ifndef WEFT_TOPIC_UNCOUNTED_H
+#define WEFT_TOPIC_UNCOUNTED_H
+
+#include "topic/protocol.h"
+
+/* For the new reader of a required subscription. */
+void weft__topic_uncounted_add(const struct topic_core *core, struct topic_reader *reader);
+/* The reader's subscribers have the whole stream, and stay in its count. */
+void weft__topic_uncounted_keep(const struct topic_reader *reader);
+/* For an acknowledgement. */
+struct topic_uncounted weft__topic_uncounted(const struct topic_stream *stream);
+/* With the acknowledgement whose count has become the reader's required_count. */
+void weft__topic_uncounted_on_ack(const struct topic_core *core, struct topic_reader *reader,
+				  struct topic_uncounted uncounted);
+/* The publisher has counted the subscribers of the stream's version. The stream must be polled afterwards. */
+void weft__topic_uncounted_confirm(struct topic_stream *stream);
+
+#endif
