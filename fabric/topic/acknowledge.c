@@ -27,7 +27,10 @@ static bool has_unreached_host(const struct topic_stream *stream, bool counts_go
 	return false;
 }
 
-/* A bridge may be killed with the only copy, so it briefly keeps the publisher waiting for subscribers that drop too. */
+/*
+ * A bridge may be killed with the only copy, so it briefly keeps the publisher waiting for subscribers that drop too. A session
+ * waits as long for the confirmation of an uncounted subscriber, which its tombstone would leave out.
+ */
 static bool may_acknowledge_end(struct topic_core *core, struct topic_stream *stream)
 {
 	uint64_t deadline_ns;
@@ -36,7 +39,8 @@ static bool may_acknowledge_end(struct topic_core *core, struct topic_stream *st
 		return false;
 	if (stream->barrier.first.version) /* detaching would lift it */
 		return false;
-	if (!core->is_bridge || weft__topic_stream_acked(stream, false) > stream->end)
+	if (core->is_bridge ? weft__topic_stream_acked(stream, false) > stream->end
+			    : !weft__topic_uncounted(stream).count)
 		return true;
 	deadline_ns = stream->ended_ns + (has_unreached_host(stream, false) ? TOPIC_FIRST_ANSWER_NS : END_DELAY_NS);
 	if (core->now_ns >= deadline_ns)
@@ -104,14 +108,16 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 static void encode_required(const struct topic_stream *stream, struct weft__encoder *out)
 {
 	const struct topic_uncounted uncounted = weft__topic_uncounted(stream);
+	uint32_t ended = weft__topic_required_ended(stream);
 
 	weft__encode_uint(out, stream->required_end, 8);
 	weft__encode_uint(out, weft__topic_required_count(stream), 4);
-	if (!uncounted.version)
+	if (!uncounted.version && !ended)
 		return;
 	weft__encode_uint(out, uncounted.version, 4);
 	weft__encode_uint(out, uncounted.count, 4);
 	weft__encode_uint(out, uncounted.start, 8);
+	weft__encode_uint(out, ended, 4);
 }
 
 static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack,
@@ -327,13 +333,14 @@ static bool receive_extensions(const struct topic_core *core, struct topic_reade
 			required.uncounted.version = (uint32_t)weft__decode_uint(in, 4);
 			required.uncounted.count = (uint32_t)weft__decode_uint(in, 4);
 			required.uncounted.start = weft__decode_uint(in, 8);
+			required.ended = (uint32_t)weft__decode_uint(in, 4);
 		}
 	} else if (reader->required_count != TOPIC_REQUIRED_UNKNOWN) {
-		weft__topic_required_on_plain_ack(reader, is_partial);
+		weft__topic_required_on_plain_ack(core, reader, is_partial);
 		return !reader->required_count || !topic_can_complete(reader->peer);
 	}
 	weft__topic_required_on_ack(core, reader, &required);
-	return !reader->recount.acked;
+	return !reader->recount_from;
 }
 
 bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, uint64_t id, uint64_t acked,

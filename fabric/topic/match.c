@@ -80,7 +80,7 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		topic_touch(core, stream);
 		if (demand == matching.demand && weft__topic_required_defers_removal(core, reader))
 			return;
-		weft__topic_reader_abandon(reader);
+		weft__topic_reader_abandon(core, reader);
 	}
 	weft__topic_reader_set_required(reader, demand == TOPIC_DEMAND_REQUIRED);
 	if (!is_new && (reader->is_blocking || reader->is_overrun) == (demand >= TOPIC_DEMAND_BLOCKING) &&

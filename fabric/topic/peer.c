@@ -57,7 +57,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 		if (reader) {
 			if (topic_is_bridge(peer) || peer->zone == TOPIC_ZONE_HOSTS) /* its subscribers outlive it */
 				give_up(reader);
-			weft__topic_reader_abandon(reader);
+			weft__topic_reader_abandon(core, reader);
 			weft__topic_reader_close(core, reader);
 			topic_touch(core, stream);
 		}

@@ -45,15 +45,38 @@ static void tell_upstream(struct topic_stream *stream, uint64_t end)
 		topic_request_ack(stream, TOPIC_ACK_NOW);
 }
 
-void weft__topic_reader_abandon(struct topic_reader *reader)
+static bool has_finished(const struct topic_reader *reader)
+{
+	return reader->stream->end && reader->acked >= reader->stream->end;
+}
+
+static void release_ended(const struct topic_core *core, struct topic_reader *reader)
+{
+	weft__topic_uncounted_add_ended(core, reader->stream, reader->required_ended);
+	reader->required_ended = 0;
+}
+
+static void count_as_ended(const struct topic_core *core, struct topic_reader *reader)
+{
+	uint32_t count = count_of(reader);
+
+	if (count != TOPIC_REQUIRED_UNKNOWN && (reader->tells_required_end || !has_finished(reader)))
+		reader->required_ended = add_counts(reader->required_ended,
+						    count - (uint32_t)topic_min(reader->uncounted.count, count));
+	if (!reader->tells_required_end) /* otherwise a later acknowledgement may have the same ends */
+		release_ended(core, reader);
+	reader->required_count = 0;
+}
+
+void weft__topic_reader_abandon(const struct topic_core *core, struct topic_reader *reader)
 {
 	bool is_reported = reader->required_end && !reader->required_count; /* by an acknowledgement */
 	uint64_t acked = reader->acked;
 
-	if (reader->recount.acked && !is_reported)
-		report_loss(reader->stream, reader->recount.acked);
-	reader->required_count = 0;
-	reader->recount.acked = 0;
+	if (reader->recount_from)
+		report_loss(reader->stream, reader->recount_from);
+	reader->recount_from = 0;
+	count_as_ended(core, reader);
 	if (!reader->is_required)
 		return;
 	/* Progress that came up a tree does not say where the subscriber ended. */
@@ -66,11 +89,12 @@ void weft__topic_reader_abandon(struct topic_reader *reader)
 	tell_upstream(reader->stream, is_reported ? 0 : acked);
 }
 
-void weft__topic_required_on_close(const struct topic_reader *reader)
+void weft__topic_required_on_close(const struct topic_core *core, struct topic_reader *reader)
 {
 	struct topic_stream *stream = reader->stream;
 
-	if (!stream->end || reader->acked < stream->end)
+	release_ended(core, reader);
+	if (!has_finished(reader))
 		return;
 	stream->required_finished = add_counts(stream->required_finished, count_of(reader));
 	weft__topic_uncounted_keep(reader);
@@ -82,6 +106,15 @@ uint32_t weft__topic_required_count(const struct topic_stream *stream)
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		count = add_counts(count, count_of(TOPIC_READER(at)));
+	return count;
+}
+
+uint32_t weft__topic_required_ended(const struct topic_stream *stream)
+{
+	uint32_t count = stream->required_ended;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		count = add_counts(count, TOPIC_READER(at)->required_ended);
 	return count;
 }
 
@@ -123,9 +156,10 @@ void weft__topic_required_on_restart(struct topic_reader *reader)
 {
 	reader->required_count = count_of(reader);
 	reader->tells_required_end = false;
-	reader->recount.found = 0;
-	if (!reader->recount.acked && reader->required_count && reader->required_count != TOPIC_REQUIRED_UNKNOWN)
-		reader->recount.acked = topic_max(reader->passed, reader->start);
+	if (!reader->required_count || reader->required_count == TOPIC_REQUIRED_UNKNOWN)
+		reader->required_ended = 0;
+	else if (!reader->recount_from)
+		reader->recount_from = topic_max(reader->passed, reader->start);
 }
 
 static bool has_restarted(const struct topic_stream *stream)
@@ -135,30 +169,23 @@ static bool has_restarted(const struct topic_stream *stream)
 }
 
 /*
- * Ends the search when all earlier subscribers have been found, or when the peer has no more to find. In the second case, uncounted
- * ones replace them if they get all unacknowledged messages. Otherwise the missing one may only be stopped.
+ * True when all earlier subscribers have been found, or when the peer has no more to find. Only then can uncounted ones that get all
+ * unacknowledged messages replace the missing ones, since those may just be stopped.
  */
-static void recount(struct topic_reader *reader, const struct topic_required_ack *ack, bool has_ended)
+static bool recount(struct topic_reader *reader, const struct topic_required_ack *ack)
 {
-	struct topic_recount *search = &reader->recount;
-	bool is_known = ack->count != TOPIC_REQUIRED_UNKNOWN;
-	uint32_t found = is_known ? ack->count - (uint32_t)topic_min(ack->uncounted.count, ack->count) : search->found;
-	uint32_t ended = search->found - (uint32_t)topic_min(found, search->found);
+	uint64_t expected = (uint64_t)reader->required_count + reader->required_ended;
+	uint64_t found = (uint64_t)ack->count + ack->ended;
+	bool has_all = found >= expected + ack->uncounted.count;
 
-	/* An end with no other trace is that of an earlier subscriber, unless a new one has come and gone. */
-	if (!ended && has_ended && (ack->uncounted.count || !ack->uncounted.version)) {
-		ended = 1;
-		found -= !is_known && found; /* or the next count shows it again */
-	}
-	reader->required_count -= (uint32_t)topic_min(ended, reader->required_count);
-	search->found = found;
-	if (found < reader->required_count) {
-		if (ack->is_partial || !is_known)
-			return;
-		if (ack->count < reader->required_count || ack->uncounted.start > search->acked)
-			report_loss(reader->stream, search->acked);
-	}
-	search->acked = 0;
+	if (ack->count == TOPIC_REQUIRED_UNKNOWN || (ack->is_partial && !has_all))
+		return false;
+	if (!has_all && (found < expected || ack->uncounted.start > reader->recount_from))
+		report_loss(reader->stream, reader->recount_from);
+	else if (ack->ended > reader->required_ended)
+		report_loss(reader->stream, topic_max(ack->end, reader->recount_from));
+	reader->recount_from = 0;
+	return true;
 }
 
 void weft__topic_required_on_ack(const struct topic_core *core, struct topic_reader *reader,
@@ -169,13 +196,14 @@ void weft__topic_required_on_ack(const struct topic_core *core, struct topic_rea
 	uint32_t before = reader->required_count, count = ack->is_partial ? TOPIC_REQUIRED_UNKNOWN : ack->count;
 	/* A new reader is also told of ends from before its time. After a restart, the hop before this one judges them. */
 	bool has_ended = risen >= acked && (reader->has_answered || !count);
-	bool was_recounting = reader->recount.acked;
+	/* Otherwise the last count stays, for comparison with a later one. */
+	bool takes_count = reader->recount_from ? recount(reader, ack) : count != TOPIC_REQUIRED_UNKNOWN || has_ended;
 
-	if (was_recounting)
-		recount(reader, ack, has_ended);
-	/* Otherwise a later count is compared with the last one. */
-	if (count != TOPIC_REQUIRED_UNKNOWN || (has_ended && !was_recounting)) {
+	if (takes_count) {
+		if (reader->required_ended != ack->ended)
+			tell_upstream(reader->stream, 0);
 		reader->required_count = before == TOPIC_REQUIRED_UNKNOWN ? count : ack->count;
+		reader->required_ended = ack->ended;
 		weft__topic_uncounted_on_ack(core, reader, ack->uncounted);
 	}
 	has_ended |= before != TOPIC_REQUIRED_UNKNOWN && reader->required_count < before;
@@ -188,13 +216,13 @@ void weft__topic_required_on_ack(const struct topic_core *core, struct topic_rea
 		tell_upstream(reader->stream, risen);
 }
 
-void weft__topic_required_on_plain_ack(struct topic_reader *reader, bool is_partial)
+void weft__topic_required_on_plain_ack(const struct topic_core *core, struct topic_reader *reader, bool is_partial)
 {
-	if (is_partial || !reader->recount.acked)
+	if (is_partial || !reader->recount_from)
 		return;
 	if (!reader->is_required) /* its interest has ended after the grace time */
-		weft__topic_reader_abandon(reader);
-	reader->recount.acked = 0;
+		weft__topic_reader_abandon(core, reader);
+	reader->recount_from = reader->required_ended = 0;
 }
 
 bool weft__topic_required_defers_removal(struct topic_core *core, struct topic_reader *reader)

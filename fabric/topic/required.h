@@ -23,18 +23,19 @@
 /* The fields of an acknowledgement. */
 struct topic_required_ack {
 	uint64_t end;
-	uint32_t count;
+	uint32_t count, ended;
 	bool is_partial; /* the peer may not have found all subscribers */
 	struct topic_uncounted uncounted;
 };
 
 void weft__topic_reader_set_required(struct topic_reader *reader, bool is_required);
 /* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
-void weft__topic_reader_abandon(struct topic_reader *reader);
+void weft__topic_reader_abandon(const struct topic_core *core, struct topic_reader *reader);
 /* Subscribers that have the whole stream stay in the count. */
-void weft__topic_required_on_close(const struct topic_reader *reader);
+void weft__topic_required_on_close(const struct topic_core *core, struct topic_reader *reader);
 /* For an acknowledgement. */
 uint32_t weft__topic_required_count(const struct topic_stream *stream);
+uint32_t weft__topic_required_ended(const struct topic_stream *stream);
 /* The successor of the reader's peer has to find as many. */
 void weft__topic_required_on_restart(struct topic_reader *reader);
 /* For a stream that an offer to a required reader has just opened, before it is matched. */
@@ -44,7 +45,7 @@ void weft__topic_required_on_open(struct topic_core *core, struct topic_stream *
 void weft__topic_required_on_ack(const struct topic_core *core, struct topic_reader *reader,
 				 const struct topic_required_ack *ack);
 /* For an acknowledgement without those fields: of an older version, or of a restarted bridge with no required subscriber. */
-void weft__topic_required_on_plain_ack(struct topic_reader *reader, bool is_partial);
+void weft__topic_required_on_plain_ack(const struct topic_core *core, struct topic_reader *reader, bool is_partial);
 /* Whether the removal of the reader's interest still waits. It then has a removal_deadline_ns. */
 bool weft__topic_required_defers_removal(struct topic_core *core, struct topic_reader *reader);
 /* A reader for which the removal of the peer's interest would report a loss now, or NULL. */

@@ -24,13 +24,7 @@ struct topic_restarts {
 struct topic_uncounted {
 	uint64_t start; /* the highest of their first messages */
 	uint32_t count;
-	uint32_t version; /* changes when one is added. 0: the publisher has confirmed all */
-};
-
-/* required.c: the search for the required subscribers of a peer that has restarted. */
-struct topic_recount {
-	uint64_t acked; /* by its predecessor; 0: there is no search */
-	uint32_t found; /* by its latest acknowledgement */
+	uint32_t version; /* changes when one is added, or a counted one ends. 0: the publisher has confirmed it */
 };
 
 #endif

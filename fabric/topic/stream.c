@@ -92,7 +92,7 @@ uint64_t weft__topic_reader_first_owed(const struct topic_reader *reader)
 void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader)
 {
 	weft__topic_trees_drop(core, reader);
-	weft__topic_required_on_close(reader);
+	weft__topic_required_on_close(core, reader);
 	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;

@@ -212,8 +212,9 @@ struct topic_stream {
 	unsigned int readers_opened;
 	uint32_t required_finished; /* subscribers whose readers have closed at the end */
 	struct weft_list link, in_node, in_dirty, in_waiting, in_wills;
-	bool was_required; /* by a subscriber or by upstream, so its acknowledgements have required_end */
-	bool is_in_will;   /* the session's saved will covers it */
+	bool was_required;       /* by a subscriber or by upstream, so its acknowledgements have required_end */
+	bool is_in_will;         /* the session's saved will covers it */
+	uint32_t required_ended; /* counted subscribers whose end the publisher has yet to confirm */
 	struct topic_uncounted uncounted; /* the version is for all readers, and the rest for required_finished */
 	struct topic_node *node;
 	struct weft_hash_node by_id;

@@ -92,7 +92,7 @@ void weft__topic_unsubscribe(struct topic_core *core, struct topic_subscription 
 			weft__topic_acknowledge(core, reader->stream);
 		}
 		topic_touch(core, reader->stream);
-		weft__topic_reader_abandon(reader);
+		weft__topic_reader_abandon(core, reader);
 		weft__topic_reader_close(core, reader);
 	}
 	weft__topic_sync_cancel(subscription);

@@ -7,8 +7,16 @@ static void change_version(const struct topic_core *core, struct topic_stream *s
 	uint32_t *version = &stream->uncounted.version;
 
 	*version = (*version ? *version + 1 : (uint32_t)core->now_ns) ?: 1;
-	if (stream->upstream)
+	if (stream->zone == TOPIC_ZONE_NONE)
+		weft__topic_uncounted_confirm(stream);
+	else if (stream->upstream)
 		topic_request_ack(stream, TOPIC_ACK_NOW);
+}
+
+static bool has_bridge(const struct topic_core *core, const struct topic_stream *stream)
+{
+	return core->is_bridge ||
+	       (stream->zone != TOPIC_ZONE_NONE && (!stream->upstream || topic_is_bridge(stream->upstream)));
 }
 
 static void add_to(struct topic_uncounted *sum, const struct topic_reader *reader)
@@ -22,11 +30,17 @@ static void add_to(struct topic_uncounted *sum, const struct topic_reader *reade
 
 void weft__topic_uncounted_add(const struct topic_core *core, struct topic_reader *reader)
 {
-	struct topic_stream *stream = reader->stream;
-
-	if (stream->zone == TOPIC_ZONE_NONE || (stream->upstream && !topic_is_bridge(stream->upstream)))
+	if (!has_bridge(core, reader->stream))
 		return;
 	reader->uncounted = (struct topic_uncounted){.start = reader->start, .count = 1};
+	change_version(core, reader->stream);
+}
+
+void weft__topic_uncounted_add_ended(const struct topic_core *core, struct topic_stream *stream, uint32_t count)
+{
+	if (!count || !has_bridge(core, stream))
+		return;
+	stream->required_ended = (uint32_t)topic_min((uint64_t)stream->required_ended + count, UINT32_MAX);
 	change_version(core, stream);
 }
 
@@ -56,13 +70,12 @@ void weft__topic_uncounted_on_ack(const struct topic_core *core, struct topic_re
 	reader->counted_version = 0;
 	if (is_new)
 		change_version(core, reader->stream);
-	if (is_new && reader->stream->zone == TOPIC_ZONE_NONE)
-		weft__topic_uncounted_confirm(reader->stream);
 }
 
 void weft__topic_uncounted_confirm(struct topic_stream *stream)
 {
 	stream->uncounted = (struct topic_uncounted){0};
+	stream->required_ended = 0;
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		struct topic_reader *reader = TOPIC_READER(at);
 

@@ -2,12 +2,12 @@
 /*
  * After a bridge has restarted, its upstream compares the number of required subscribers with the last one (required.h). A new
  * subscriber must not make up for one that has died meanwhile. So it is uncounted until the publisher confirms that it has counted it.
+ * One that has closed must not look dead. So a second number includes it until the publisher has confirmed its end.
  *
- * Each hop acknowledges the sum of its uncounted subscribers, with a version that changes when one is added. The publisher returns
- * the version in an offer. A hop whose version is still the same does likewise for its own peers. A
- * confirmation that is lost with a bridge can only cause a needless failure.
+ * Each hop acknowledges both sums, with a version that changes when either grows. The publisher returns the version in an offer. A hop
+ * whose version is still the same does likewise for its own peers. A frame that is lost with a bridge can cause a needless failure.
  *
- * A subscriber that is older than the publisher is owed all messages, and needs no confirmation.
+ * A subscriber that is older than the publisher is owed all messages, and is counted from the start.
  */
 #ifndef WEFT_TOPIC_UNCOUNTED_H
 #define WEFT_TOPIC_UNCOUNTED_H
@@ -16,6 +16,8 @@
 
 /* For the new reader of a required subscription. */
 void weft__topic_uncounted_add(const struct topic_core *core, struct topic_reader *reader);
+/* Counted subscribers have ended, and no reader holds their number. */
+void weft__topic_uncounted_add_ended(const struct topic_core *core, struct topic_stream *stream, uint32_t count);
 /* The reader's subscribers have the whole stream, and stay in its count. */
 void weft__topic_uncounted_keep(const struct topic_reader *reader);
 /* For an acknowledgement. */

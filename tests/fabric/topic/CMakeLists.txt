@@ -48,5 +48,7 @@ weft_unit_test(sync_ut fabric SOURCES cluster_sim.c request_sim.c LABELS sequent
 target_include_directories(sync_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(required_ut fabric SOURCES cluster_sim.c request_sim.c LABELS sequential)
 target_include_directories(required_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(recount_ut fabric SOURCES cluster_sim.c request_sim.c LABELS sequential)
+target_include_directories(recount_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(bridge_restart_ut fabric SOURCES cluster_sim.c request_sim.c LABELS sequential)
 target_include_directories(bridge_restart_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

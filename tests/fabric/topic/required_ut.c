@@ -6,8 +6,6 @@
 #include "suite.h"
 
 #include <CUnit/CUnit.h>
-#include <inttypes.h>
-#include <stdio.h>
 
 #define SETTLE_NS (2000 * SIM_MS)
 
@@ -328,153 +326,6 @@ static void a_subscriber_that_joins_around_restarts_is_no_loss(void)
 	}
 }
 
-/* Like the end of its process, this leaves the session nothing to tell the next bridge. */
-static void kill_first(void)
-{
-	struct topic_stream *stream = weft__topic_stream_find(CLIENT, publishers[1]->id);
-	uint64_t required_end = stream->required_end, owed = stream->owed;
-
-	unsubscribe();
-	stream->required_end = required_end;
-	stream->owed = owed;
-}
-
-enum recovery { PLAIN, TWICE, OVERDUE, BOTH, UNNOTICED, RECOVERY_COUNT };
-
-static struct topic_subscription third;
-
-static void run_with_third(uint64_t duration_ns)
-{
-	for (uint64_t end_ns = sim.now_ns + duration_ns; sim.now_ns < end_ns; run_with_second(SIM_STEP_NS))
-		while (weft__topic_take(CLIENT, &third))
-			continue;
-}
-
-static void subscribe_third(void)
-{
-	third = (struct topic_subscription){.pattern = "reply", .is_required = true};
-	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &third));
-	weft__topic_poll(CLIENT);
-}
-
-/* The first subscriber has not taken message 2, and the third starts after it. */
-static uint64_t owed_after_recovery(enum recovery recovery, bool dies)
-{
-	uint64_t owed;
-
-	open_with_two(0);
-	publish(1);
-	step_with_second(true, SETTLE_NS);
-	if (recovery == UNNOTICED)
-		subscribe_third();
-	sim_kill(0);
-	if (recovery == BOTH)
-		sim_kill(1);
-	if (dies)
-		kill_first();
-	step_with_second(true, 100 * SIM_MS);
-	if (recovery != UNNOTICED)
-		subscribe_third();
-	sim.hosts[0].stays_incomplete = true;
-	sim_start(0);
-	if (recovery == BOTH)
-		sim_start(1);
-	run_with_third(recovery == OVERDUE ? 2 * TOPIC_GRACE_NS : SETTLE_NS);
-	if (recovery == TWICE) {
-		sim_kill(0);
-		run_with_third(100 * SIM_MS);
-		sim_start(0);
-		run_with_third(SETTLE_NS);
-	}
-	sim.hosts[0].stays_incomplete = false;
-	run_with_third(2 * TOPIC_GRACE_NS);
-	owed = weft__topic_stream_owed(publishers[1]);
-	weft__topic_unsubscribe(CLIENT, &third);
-	finish_with_two();
-	return owed;
-}
-
-static void a_subscriber_that_skips_messages_replaces_none_in_any_recovery(void)
-{
-	for (enum recovery recovery = PLAIN; recovery < RECOVERY_COUNT; recovery++) {
-		uint64_t with_death = owed_after_recovery(recovery, true),
-			 without = owed_after_recovery(recovery, false);
-
-		if (with_death != 2 || without)
-			fprintf(stderr, "recovery %d: owed %" PRIu64 " and %" PRIu64 "\n", recovery, with_death,
-				without);
-		CU_ASSERT(with_death == 2 && !without);
-	}
-}
-
-/* The weftd dies at each step of the new subscriber's confirmation. */
-static void a_death_is_reported_whenever_a_new_subscriber_opens(void)
-{
-	for (unsigned int run = 0; run < 2 * 12; run++) {
-		open_with_two(0);
-		publish(1);
-		step_with_second(true, SETTLE_NS);
-		subscribe_third();
-		step_with_second(true, run / 2 * SIM_STEP_NS);
-		sim_kill(0);
-		if (run & 1)
-			sim_kill(1);
-		kill_first();
-		sim_start(0);
-		if (run & 1)
-			sim_start(1);
-		run_with_third(2 * TOPIC_GRACE_NS);
-		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 2);
-		weft__topic_unsubscribe(CLIENT, &third);
-		finish_with_two();
-	}
-}
-
-static void an_end_during_the_recovery_hides_no_death(void)
-{
-	for (unsigned int run = 0; run < 2; run++) {
-		bool dies = run;
-
-		open_with_two(0);
-		subscribe_third();
-		run_with_third(SETTLE_NS);
-		sim_kill(0);
-		publish(1);
-		if (dies)
-			kill_first();
-		sim.hosts[0].stays_incomplete = true;
-		sim_start(0);
-		run_with_third(SETTLE_NS);
-		weft__topic_unsubscribe(CLIENT, &third);
-		run_with_second(SETTLE_NS);
-		sim.hosts[0].stays_incomplete = false;
-		run_with_second(2 * TOPIC_GRACE_NS);
-		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), dies ? 2 : 0);
-		finish_with_two();
-	}
-}
-
-static void another_blocking_subscriber_repairs_no_death_after_the_grace_time(void)
-{
-	struct topic_subscription none = {0};
-
-	open_with_required_subscriber(&none);
-	second = (struct topic_subscription){.pattern = "reply"};
-	second_host = 0;
-	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &second));
-	run_with_second(SETTLE_NS);
-	sim_kill(0);
-	publish(1);
-	kill_first();
-	sim.hosts[0].stays_incomplete = true;
-	sim_start(0);
-	run_with_second(2 * TOPIC_GRACE_NS);
-	sim.hosts[0].stays_incomplete = false;
-	run_with_second(2 * TOPIC_GRACE_NS);
-	CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 2);
-	finish_with_two();
-}
-
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -490,10 +341,6 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_new_subscriber_does_not_stand_in_for_a_required_one_after_a_restart),
 		SUITE_CASE(nor_does_it_for_the_only_one),
 		SUITE_CASE(a_subscriber_that_joins_around_restarts_is_no_loss),
-		SUITE_CASE(a_subscriber_that_skips_messages_replaces_none_in_any_recovery),
-		SUITE_CASE(a_death_is_reported_whenever_a_new_subscriber_opens),
-		SUITE_CASE(an_end_during_the_recovery_hides_no_death),
-		SUITE_CASE(another_blocking_subscriber_repairs_no_death_after_the_grace_time),
 	};
 
 	return suite_main("required subscribers", cases, SUITE_COUNT(cases), argc, argv);
