@@ -301,6 +301,13 @@ static bool decode_ack(struct weft__decoder *in, struct received_ack *out)
 	return !in->failed && out->seek.sequence <= TOPIC_SEQUENCE_MAX;
 }
 
+static void note_capabilities(struct topic_reader *reader, unsigned int flags)
+{
+	reader->accepts_blocks = flags & TOPIC_ACK_BLOCKS;
+	reader->is_scalable = flags & TOPIC_ACK_SCALABLE;
+	reader->absorbs_bursts = flags & TOPIC_ACK_ABSORBS;
+}
+
 static void note_obstacles(struct topic_core *core, struct topic_reader *reader, unsigned int flags)
 {
 	struct topic_stream *stream = reader->stream;
@@ -376,9 +383,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 	reader->is_offer_due |= !reader->accepts_blocks && fields.flags & TOPIC_ACK_BLOCKS &&
 				acked < stream->publish.flush_end;
 	reader->is_offer_due |= seek && stream->end && topic_is_bridge(peer); /* it may have dropped the end */
-	reader->accepts_blocks = fields.flags & TOPIC_ACK_BLOCKS;
-	reader->is_scalable = fields.flags & TOPIC_ACK_SCALABLE;
-	reader->absorbs_bursts = fields.flags & TOPIC_ACK_ABSORBS;
+	note_capabilities(reader, fields.flags);
 	/* A status can overtake it. Then it does not count the subscribers that were found in between. */
 	is_outdated = fields.flags & TOPIC_ACK_INCOMPLETE && topic_says(peer, TOPIC_STATUS_COMPLETE);
 	has_required = receive_extensions(core, reader, in,

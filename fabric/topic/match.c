@@ -82,7 +82,7 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 			return;
 		weft__topic_reader_abandon(core, reader);
 	}
-	weft__topic_reader_set_required(reader, demand == TOPIC_DEMAND_REQUIRED);
+	weft__topic_reader_set_required(core, reader, demand == TOPIC_DEMAND_REQUIRED);
 	if (!is_new && (reader->is_blocking || reader->is_overrun) == (demand >= TOPIC_DEMAND_BLOCKING) &&
 	    reader->is_closing == !demand)
 		return;

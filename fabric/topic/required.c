@@ -5,8 +5,11 @@
 
 #define REMOVAL_WAIT_NS UINT64_C(1000000000)
 
-void weft__topic_reader_set_required(struct topic_reader *reader, bool is_required)
+void weft__topic_reader_set_required(const struct topic_core *core, struct topic_reader *reader, bool is_required)
 {
+	if (is_required && !reader->is_required && reader->has_answered && !reader->tells_required_end &&
+	    topic_is_session(reader->peer))
+		weft__topic_uncounted_add(core, reader);
 	if (reader->peer && is_required && !reader->is_required && !reader->has_answered)
 		reader->required_count = TOPIC_REQUIRED_UNKNOWN;
 	else if (!is_required && reader->required_count == TOPIC_REQUIRED_UNKNOWN)
@@ -19,12 +22,6 @@ void weft__topic_reader_set_required(struct topic_reader *reader, bool is_requir
 static uint32_t add_counts(uint32_t a, uint32_t b)
 {
 	return (uint32_t)topic_min((uint64_t)a + b, TOPIC_REQUIRED_UNKNOWN);
-}
-
-/* Behind a peer that sends no count, there is at least one. */
-static uint32_t count_of(const struct topic_reader *reader)
-{
-	return reader->required_count ?: reader->is_required && !reader->tells_required_end;
 }
 
 static bool is_published(const struct topic_stream *stream, uint64_t sequence)
@@ -58,12 +55,12 @@ static void release_ended(const struct topic_core *core, struct topic_reader *re
 
 static void count_as_ended(const struct topic_core *core, struct topic_reader *reader)
 {
-	uint32_t count = count_of(reader);
+	uint32_t count = topic_required_of(reader);
 
 	if (count != TOPIC_REQUIRED_UNKNOWN && (reader->tells_required_end || !has_finished(reader)))
 		reader->required_ended = add_counts(reader->required_ended,
 						    count - (uint32_t)topic_min(reader->uncounted.count, count));
-	if (!reader->tells_required_end) /* otherwise a later acknowledgement may have the same ends */
+	if (!reader->tells_required_end) /* a peer that sends counts reports these ends itself */
 		release_ended(core, reader);
 	reader->required_count = 0;
 }
@@ -96,7 +93,7 @@ void weft__topic_required_on_close(const struct topic_core *core, struct topic_r
 	release_ended(core, reader);
 	if (!has_finished(reader))
 		return;
-	stream->required_finished = add_counts(stream->required_finished, count_of(reader));
+	stream->required_finished = add_counts(stream->required_finished, topic_required_of(reader));
 	weft__topic_uncounted_keep(reader);
 }
 
@@ -105,7 +102,7 @@ uint32_t weft__topic_required_count(const struct topic_stream *stream)
 	uint32_t count = stream->required_finished;
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		count = add_counts(count, count_of(TOPIC_READER(at)));
+		count = add_counts(count, topic_required_of(TOPIC_READER(at)));
 	return count;
 }
 
@@ -154,7 +151,7 @@ void weft__topic_required_on_open(struct topic_core *core, struct topic_stream *
 
 void weft__topic_required_on_restart(struct topic_reader *reader)
 {
-	reader->required_count = count_of(reader);
+	reader->required_count = topic_required_of(reader);
 	reader->tells_required_end = false;
 	if (!reader->required_count || reader->required_count == TOPIC_REQUIRED_UNKNOWN)
 		reader->required_ended = 0;
@@ -168,9 +165,21 @@ static bool has_restarted(const struct topic_stream *stream)
 	       stream->offer.restarts.of[TOPIC_SUBSCRIBER_BRIDGE].time_ns;
 }
 
+/* An end is judged at once, since the messages that are published later are no loss. */
+static void accept_ended(struct topic_reader *reader, const struct topic_required_ack *ack)
+{
+	uint32_t count = (uint32_t)topic_min(ack->ended - topic_min(reader->required_ended, ack->ended),
+					     reader->required_count);
+
+	if (count)
+		report_loss(reader->stream, topic_max(ack->end, reader->recount_from));
+	reader->required_count -= count;
+	reader->required_ended += count;
+}
+
 /*
- * True when all earlier subscribers have been found, or when the peer has no more to find. Only then can uncounted ones that get all
- * unacknowledged messages replace the missing ones, since those may just be stopped.
+ * True when all earlier subscribers have been found, or when the peer has no more to find. While it searches, a missing one may just
+ * be stopped. Afterwards, uncounted ones replace it if they get all unacknowledged messages.
  */
 static bool recount(struct topic_reader *reader, const struct topic_required_ack *ack)
 {
@@ -178,14 +187,24 @@ static bool recount(struct topic_reader *reader, const struct topic_required_ack
 	uint64_t found = (uint64_t)ack->count + ack->ended;
 	bool has_all = found >= expected + ack->uncounted.count;
 
+	accept_ended(reader, ack);
 	if (ack->count == TOPIC_REQUIRED_UNKNOWN || (ack->is_partial && !has_all))
 		return false;
 	if (!has_all && (found < expected || ack->uncounted.start > reader->recount_from))
 		report_loss(reader->stream, reader->recount_from);
-	else if (ack->ended > reader->required_ended)
-		report_loss(reader->stream, topic_max(ack->end, reader->recount_from));
 	reader->recount_from = 0;
 	return true;
+}
+
+/* A peer that has finished gets a reader again at the next match, and repeats its count. */
+static void reclaim_finished(const struct topic_reader *reader, const struct topic_required_ack *ack)
+{
+	struct topic_stream *stream = reader->stream;
+	uint64_t count = topic_required_of(reader);
+
+	if (stream->end && reader->start >= stream->end && count != TOPIC_REQUIRED_UNKNOWN)
+		stream->required_finished -= (uint32_t)topic_min(count - topic_min(ack->uncounted.count, count),
+								 stream->required_finished);
 }
 
 void weft__topic_required_on_ack(const struct topic_core *core, struct topic_reader *reader,
@@ -204,6 +223,8 @@ void weft__topic_required_on_ack(const struct topic_core *core, struct topic_rea
 			tell_upstream(reader->stream, 0);
 		reader->required_count = before == TOPIC_REQUIRED_UNKNOWN ? count : ack->count;
 		reader->required_ended = ack->ended;
+		if (before == TOPIC_REQUIRED_UNKNOWN)
+			reclaim_finished(reader, ack);
 		weft__topic_uncounted_on_ack(core, reader, ack->uncounted);
 	}
 	has_ended |= before != TOPIC_REQUIRED_UNKNOWN && reader->required_count < before;

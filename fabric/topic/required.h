@@ -28,13 +28,14 @@ struct topic_required_ack {
 	struct topic_uncounted uncounted;
 };
 
-void weft__topic_reader_set_required(struct topic_reader *reader, bool is_required);
+void weft__topic_reader_set_required(const struct topic_core *core, struct topic_reader *reader, bool is_required);
 /* Its subscriber has gone. If that was required, the messages that it has not acknowledged count as lost. */
 void weft__topic_reader_abandon(const struct topic_core *core, struct topic_reader *reader);
 /* Subscribers that have the whole stream stay in the count. */
 void weft__topic_required_on_close(const struct topic_core *core, struct topic_reader *reader);
 /* For an acknowledgement. */
 uint32_t weft__topic_required_count(const struct topic_stream *stream);
+/* Likewise: the counted subscribers whose end the publisher has yet to confirm. */
 uint32_t weft__topic_required_ended(const struct topic_stream *stream);
 /* The successor of the reader's peer has to find as many. */
 void weft__topic_required_on_restart(struct topic_reader *reader);

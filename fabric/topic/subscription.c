@@ -43,7 +43,7 @@ void weft__topic_subscription_match(struct topic_core *core, struct topic_subscr
 	reader->subscribers = subscription->replicas ?: 1;
 	reader->depth = subscription->depth;
 	reader->is_blocking = !subscription->depth;
-	weft__topic_reader_set_required(reader, subscription->is_required);
+	weft__topic_reader_set_required(core, reader, subscription->is_required);
 	/* One that is older than the publisher is owed everything, however late the two learn of each other. */
 	if (is_older)
 		reader->start = 1;

@@ -21,7 +21,7 @@ static bool has_bridge(const struct topic_core *core, const struct topic_stream 
 
 static void add_to(struct topic_uncounted *sum, const struct topic_reader *reader)
 {
-	uint64_t count = topic_min(reader->uncounted.count, reader->peer ? reader->required_count : 1);
+	uint64_t count = topic_min(reader->uncounted.count, topic_required_of(reader));
 
 	sum->count = (uint32_t)topic_min(sum->count + count, UINT32_MAX);
 	if (count)
@@ -32,7 +32,8 @@ void weft__topic_uncounted_add(const struct topic_core *core, struct topic_reade
 {
 	if (!has_bridge(core, reader->stream))
 		return;
-	reader->uncounted = (struct topic_uncounted){.start = reader->start, .count = 1};
+	reader->uncounted.start = reader->peer ? topic_head(reader->stream) : reader->start;
+	reader->uncounted.count = 1;
 	change_version(core, reader->stream);
 }
 

@@ -2,7 +2,7 @@
 /*
  * After a bridge has restarted, its upstream compares the number of required subscribers with the last one (required.h). A new
  * subscriber must not make up for one that has died meanwhile. So it is uncounted until the publisher confirms that it has counted it.
- * One that has closed must not look dead. So a second number includes it until the publisher has confirmed its end.
+ * One that has closed must not look dead. So while its session has the stream, a second number includes it until its end is confirmed.
  *
  * Each hop acknowledges both sums, with a version that changes when either grows. The publisher returns the version in an offer. A hop
  * whose version is still the same does likewise for its own peers. A frame that is lost with a bridge can cause a needless failure.
@@ -14,7 +14,13 @@
 
 #include "topic/protocol.h"
 
-/* For the new reader of a required subscription. */
+/* Behind a peer that sends no count, there is at least one. */
+static inline uint32_t topic_required_of(const struct topic_reader *reader)
+{
+	return reader->required_count ?: reader->is_required && !reader->tells_required_end;
+}
+
+/* For a required subscription's new reader, or for a session's reader that has become required without a count. */
 void weft__topic_uncounted_add(const struct topic_core *core, struct topic_reader *reader);
 /* Counted subscribers have ended, and no reader holds their number. */
 void weft__topic_uncounted_add_ended(const struct topic_core *core, struct topic_stream *stream, uint32_t count);

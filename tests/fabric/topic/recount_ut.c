@@ -5,6 +5,7 @@
  */
 #include "request_sim.h"
 #include "suite.h"
+#include "topic/required.h"
 
 #include <CUnit/CUnit.h>
 
@@ -198,6 +199,29 @@ static void another_blocking_subscriber_repairs_no_death_after_the_grace_time(vo
 	CU_ASSERT_EQUAL(finish(), 2);
 }
 
+static void messages_that_follow_a_close_in_the_recovery_are_no_loss(void)
+{
+	struct topic_subscription other = {.pattern = "reply", .is_required = true};
+
+	set_up(true);
+	CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+	is_slow_taking = true;
+	run(SETTLE_NS);
+	sim_kill(1);
+	sim_pause(2, 1500 * SIM_MS);
+	sim_start(1);
+	run(700 * SIM_MS);
+	leave(STAYING);
+	run(300 * SIM_MS);
+	publish(1);
+	run(SETTLE_NS);
+	CU_ASSERT(weft__topic_take(SESSION(2), &other) != NULL);
+	run(SETTLE_NS);
+	CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 0);
+	weft__topic_unsubscribe(SESSION(2), &other);
+	tear_down();
+}
+
 static uint64_t final_owed;
 
 static void note_finished(struct topic_core *core, struct topic_stream *stream)
@@ -206,9 +230,10 @@ static void note_finished(struct topic_core *core, struct topic_stream *stream)
 	final_owed = stream->owed;
 }
 
-static void a_subscriber_that_finishes_at_once_is_found_after_a_restart(void)
+static void a_subscriber_that_finishes_at_once_is_found_once_after_each_restart(void)
 {
-	for (unsigned int restarted = 0; restarted < 3; restarted++) {
+	for (unsigned int i = 0; i < 3 * 3; i++) {
+		const unsigned int restarted[] = {i % 3, i / 3};
 		struct topic_subscription other = {.pattern = "reply", .is_required = true};
 
 		set_up(true);
@@ -218,9 +243,12 @@ static void a_subscriber_that_finishes_at_once_is_found_after_a_restart(void)
 		run(SETTLE_NS);
 		CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
 		run(SETTLE_NS);
-		sim_kill(restarted);
-		sim_start(restarted);
-		run(2 * TOPIC_GRACE_NS);
+		for (unsigned int round = 0; round < 2; round++) {
+			sim_kill(restarted[round]);
+			sim_start(restarted[round]);
+			run(2 * TOPIC_GRACE_NS);
+			CU_ASSERT_EQUAL(weft__topic_required_count(publishers[1]), 3);
+		}
 		is_slow_taking = true;
 		run(2 * TOPIC_GRACE_NS);
 		CU_ASSERT_EQUAL(final_owed, 0);
@@ -237,7 +265,8 @@ int main(int argc, char **argv)
 		SUITE_CASE(subscribers_that_close_around_a_restart_are_no_loss_and_hide_none),
 		SUITE_CASE(earlier_subscribers_that_came_and_went_are_no_loss),
 		SUITE_CASE(another_blocking_subscriber_repairs_no_death_after_the_grace_time),
-		SUITE_CASE(a_subscriber_that_finishes_at_once_is_found_after_a_restart),
+		SUITE_CASE(messages_that_follow_a_close_in_the_recovery_are_no_loss),
+		SUITE_CASE(a_subscriber_that_finishes_at_once_is_found_once_after_each_restart),
 	};
 
 	return suite_main("required subscribers across restarts", cases, SUITE_COUNT(cases), argc, argv);
