@@ -65,6 +65,7 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		reader->restarts = stream->offer.restarts;
 		reader->heard_ns = core->now_ns;
 		reader->is_offer_due = true;
+		reader->may_have_finished = stream->required_finished;
 		reader->awaited = topic_is_recovering(peer) && !topic_is_timed_out(peer) ? TOPIC_AWAITED_UNKNOWN : 0;
 		if (topic_is_undiscovered(peer) && stream->zone == TOPIC_ZONE_NONE)
 			reader->start = reader->cursor = 1;

@@ -202,7 +202,7 @@ static void reclaim_finished(const struct topic_reader *reader, const struct top
 	struct topic_stream *stream = reader->stream;
 	uint64_t count = topic_required_of(reader);
 
-	if (stream->end && reader->start >= stream->end && count != TOPIC_REQUIRED_UNKNOWN)
+	if (reader->may_have_finished && count != TOPIC_REQUIRED_UNKNOWN)
 		stream->required_finished -= (uint32_t)topic_min(count - topic_min(ack->uncounted.count, count),
 								 stream->required_finished);
 }

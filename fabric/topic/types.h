@@ -237,6 +237,7 @@ struct topic_reader {
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing, tells_required_end;
+	bool may_have_finished; /* its peer may be part of required_finished, through an earlier reader */
 	bool has_answered, accepts_blocks, is_scalable, is_adaptable, absorbs_bursts;
 	enum { TOPIC_NOT_REFUSED, TOPIC_REFUSED_BY_PEER, TOPIC_REFUSED_BEYOND } refusal; /* for lack of room */
 	uint8_t data_worker;                                                             /* as in topic_route */
