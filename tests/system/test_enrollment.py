@@ -229,9 +229,16 @@ def test_only_voters_have_the_key_and_manage_the_cluster(network):
     await_states([h1], all_alive([h1, learner, mirror]))
     h1.run("weft", "backup", "backup")
     secrets = [tls(h1, "ca.key").read_text().splitlines()[2], token.split("_")[-1]]
-    files = [path for host in (learner, mirror) for path in (h1.directory / host.name).rglob("*") if path.is_file()]
-    for path in [*files, h1.directory / "backup"]:
-        assert not any(secret.encode() in path.read_bytes() for secret in secrets), path
+
+    def read_files():
+        files = [path for host in (learner, mirror) for path in (h1.directory / host.name).rglob("*") if path.is_file()]
+        try:
+            return {path: path.read_bytes() for path in [*files, h1.directory / "backup"]}
+        except FileNotFoundError:  # weftd has renamed a temporary file
+            return None
+
+    for path, content in eventually(read_files, "a complete listing").items():
+        assert not any(secret.encode() in content for secret in secrets), path
 
     for host in learner, mirror:
         assert "not a voter" in refusal(host, "token", "create")
