@@ -50,9 +50,21 @@ static void connection_free(struct connection *connection)
 	free(connection);
 }
 
+static int refuse_frame(const struct topic_route *route, const void *frame, size_t len_bytes)
+{
+	(void)route, (void)frame, (void)len_bytes;
+	return -WEFT_EAGAIN;
+}
+
+static int refuse_control_frame(struct topic_peer *peer, const void *frame, size_t len_bytes)
+{
+	return refuse_frame(&(struct topic_route){.peer = peer}, frame, len_bytes);
+}
+
 /* A session keeps the state of its bridge for the next one. */
 static void remove_peer(struct connection *connection)
 {
+	static const struct topic_transport absent = {.send = refuse_frame, .send_control = refuse_control_frame};
 	struct topic_endpoint *endpoint = connection->endpoint;
 	struct topic_core *core = &endpoint->core;
 
@@ -63,6 +75,7 @@ static void remove_peer(struct connection *connection)
 		return;
 	}
 	hang_up(connection);
+	endpoint->absent_bridge.transport = &absent;
 	weft__topic_peer_move(core, &connection->peer, &endpoint->absent_bridge);
 	weft__topic_peer_suspend(core, &endpoint->absent_bridge);
 	core->has_lost_bridge = true;
