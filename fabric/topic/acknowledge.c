@@ -108,16 +108,18 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 static void encode_required(const struct topic_stream *stream, struct weft__encoder *out)
 {
 	const struct topic_uncounted uncounted = weft__topic_uncounted(stream);
+	uint32_t count = weft__topic_required_count(stream), min = weft__topic_required_min(stream);
 	uint32_t ended = weft__topic_required_ended(stream);
 
 	weft__encode_uint(out, stream->required_end, 8);
-	weft__encode_uint(out, weft__topic_required_count(stream), 4);
-	if (!uncounted.version && !ended)
+	weft__encode_uint(out, count, 4);
+	if (!uncounted.version && !ended && min == count)
 		return;
 	weft__encode_uint(out, uncounted.version, 4);
 	weft__encode_uint(out, uncounted.count, 4);
 	weft__encode_uint(out, uncounted.start, 8);
 	weft__encode_uint(out, ended, 4);
+	weft__encode_uint(out, min, 4);
 }
 
 static int send_ack(struct topic_core *core, const struct topic_stream *stream, const struct topic_ack *ack,
@@ -341,6 +343,7 @@ static bool receive_extensions(const struct topic_core *core, struct topic_reade
 			required.uncounted.count = (uint32_t)weft__decode_uint(in, 4);
 			required.uncounted.start = weft__decode_uint(in, 8);
 			required.ended = (uint32_t)weft__decode_uint(in, 4);
+			required.min = (uint32_t)weft__decode_uint(in, 4);
 		}
 	} else if (reader->required_count != TOPIC_REQUIRED_UNKNOWN) {
 		weft__topic_required_on_plain_ack(core, reader, is_partial);

@@ -112,6 +112,7 @@ void weft__topic_close_receive(struct topic_core *core, struct topic_stream *str
 	}
 	weft__topic_stream_set_state(core, stream, TOPIC_STREAM_WITHDRAWN, stream->upstream);
 	stream->reoffer_deadline_ns = reoffer_deadline(core, stream);
+	stream->required_ended = 0; /* upstream has counted these ends, and its next reader must not judge them again */
 }
 
 /* An upstream that is away cannot offer, so the stream waits for it like one that is not withdrawn. */

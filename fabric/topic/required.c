@@ -62,7 +62,7 @@ static void count_as_ended(const struct topic_core *core, struct topic_reader *r
 						    count - (uint32_t)topic_min(reader->uncounted.count, count));
 	if (!reader->tells_required_end) /* a peer that sends counts reports these ends itself */
 		release_ended(core, reader);
-	reader->required_count = 0;
+	reader->required_count = reader->required_min = 0;
 }
 
 void weft__topic_reader_abandon(const struct topic_core *core, struct topic_reader *reader)
@@ -115,6 +115,25 @@ uint32_t weft__topic_required_ended(const struct topic_stream *stream)
 	return count;
 }
 
+/* A peer that has not answered counts only if it is as old as the stream. A later one's subscribers are uncounted. */
+static uint32_t min_of(const struct topic_reader *reader)
+{
+	if (reader->required_count != TOPIC_REQUIRED_UNKNOWN)
+		return (uint32_t)topic_max(topic_required_of(reader), reader->required_min);
+	if (reader->may_have_finished)
+		return 0;
+	return reader->has_answered ? reader->required_min : reader->start <= 1;
+}
+
+uint32_t weft__topic_required_min(const struct topic_stream *stream)
+{
+	uint32_t count = stream->required_finished;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		count = add_counts(count, min_of(TOPIC_READER(at)));
+	return count == TOPIC_REQUIRED_UNKNOWN ? 0 : count;
+}
+
 struct required_search {
 	const struct topic_group *upstream;
 	uint32_t found;
@@ -151,7 +170,8 @@ void weft__topic_required_on_open(struct topic_core *core, struct topic_stream *
 
 void weft__topic_required_on_restart(struct topic_reader *reader)
 {
-	reader->required_count = topic_required_of(reader);
+	reader->required_count = (reader->required_min ? min_of(reader) : 0) ?: topic_required_of(reader);
+	reader->required_min = 0;
 	reader->tells_required_end = false;
 	if (!reader->required_count || reader->required_count == TOPIC_REQUIRED_UNKNOWN)
 		reader->required_ended = 0;
@@ -159,10 +179,11 @@ void weft__topic_required_on_restart(struct topic_reader *reader)
 		reader->recount_from = topic_max(reader->passed, reader->start);
 }
 
-static bool has_restarted(const struct topic_stream *stream)
+/* Upstream had acknowledgements up to this message at the latest restart. 0: there has been none. */
+static uint64_t restarted_at(const struct topic_stream *stream)
 {
-	return stream->offer.restarts.of[TOPIC_PUBLISHER_BRIDGE].time_ns ||
-	       stream->offer.restarts.of[TOPIC_SUBSCRIBER_BRIDGE].time_ns;
+	return topic_max(stream->offer.restarts.of[TOPIC_PUBLISHER_BRIDGE].sequence,
+			 stream->offer.restarts.of[TOPIC_SUBSCRIBER_BRIDGE].sequence);
 }
 
 /* An end is judged at once, since the messages that are published later are no loss. */
@@ -207,17 +228,38 @@ static void reclaim_finished(const struct topic_reader *reader, const struct top
 								 stream->required_finished);
 }
 
+/* These fields hold also if the count is unknown. In a recount, the bound would include new subscribers. */
+static void accept_min(const struct topic_core *core, struct topic_reader *reader, const struct topic_required_ack *ack)
+{
+	uint32_t before = min_of(reader);
+
+	if (reader->recount_from)
+		return;
+	reader->required_min = ack->count == TOPIC_REQUIRED_UNKNOWN ? ack->min : topic_max(ack->count, ack->min);
+	if (min_of(reader) != before || ack->ended < reader->required_ended)
+		tell_upstream(reader->stream, 0);
+	if (!reader->has_answered || ack->ended < reader->required_ended)
+		reader->required_ended = ack->ended;
+	if (!reader->may_have_finished) /* reclaim_finished needs them uncounted */
+		weft__topic_uncounted_on_ack(core, reader, ack->uncounted);
+}
+
 void weft__topic_required_on_ack(const struct topic_core *core, struct topic_reader *reader,
 				 const struct topic_required_ack *ack)
 {
 	uint64_t acked = topic_max(reader->passed, reader->start), end = ack->end;
 	uint64_t risen = end > reader->required_end ? end : 0;
 	uint32_t before = reader->required_count, count = ack->is_partial ? TOPIC_REQUIRED_UNKNOWN : ack->count;
-	/* A new reader is also told of ends from before its time. After a restart, the hop before this one judges them. */
-	bool has_ended = risen >= acked && (reader->has_answered || !count);
+	/* A new reader is also told of ends from before its time. An unknown count cannot fall, but the number of ends rises. */
+	bool has_ended = (risen >= acked && (reader->has_answered || !count)) ||
+			 (before == TOPIC_REQUIRED_UNKNOWN && reader->has_answered &&
+			  ack->ended > reader->required_ended);
 	/* Otherwise the last count stays, for comparison with a later one. */
 	bool takes_count = reader->recount_from ? recount(reader, ack) : count != TOPIC_REQUIRED_UNKNOWN || has_ended;
 
+	/* An end from the outage is judged here, since upstream hears only of the highest. */
+	if (!reader->has_answered && ack->ended && restarted_at(reader->stream) && end >= restarted_at(reader->stream))
+		report_loss(reader->stream, end);
 	if (takes_count) {
 		if (reader->required_ended != ack->ended)
 			tell_upstream(reader->stream, 0);
@@ -227,11 +269,12 @@ void weft__topic_required_on_ack(const struct topic_core *core, struct topic_rea
 			reclaim_finished(reader, ack);
 		weft__topic_uncounted_on_ack(core, reader, ack->uncounted);
 	}
+	accept_min(core, reader, ack);
 	has_ended |= before != TOPIC_REQUIRED_UNKNOWN && reader->required_count < before;
 	reader->required_end = topic_max(reader->required_end, end);
 	if (reader->is_required && has_ended)
 		report_loss(reader->stream, topic_max(end, acked));
-	if (!reader->is_required || !(has_ended || has_restarted(reader->stream)))
+	if (!reader->is_required || !(has_ended || restarted_at(reader->stream)))
 		risen = 0;
 	if (reader->required_count != before || risen)
 		tell_upstream(reader->stream, risen);
@@ -239,6 +282,7 @@ void weft__topic_required_on_ack(const struct topic_core *core, struct topic_rea
 
 void weft__topic_required_on_plain_ack(const struct topic_core *core, struct topic_reader *reader, bool is_partial)
 {
+	reader->required_min = 0;
 	if (is_partial || !reader->recount_from)
 		return;
 	if (!reader->is_required) /* its interest has ended after the grace time */

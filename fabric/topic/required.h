@@ -24,6 +24,7 @@
 struct topic_required_ack {
 	uint64_t end;
 	uint32_t count, ended;
+	uint32_t min;    /* a lower bound that replaces an unknown or outdated count at a restart; 0: none */
 	bool is_partial; /* the peer may not have found all subscribers */
 	struct topic_uncounted uncounted;
 };
@@ -37,6 +38,8 @@ void weft__topic_required_on_close(const struct topic_core *core, struct topic_r
 uint32_t weft__topic_required_count(const struct topic_stream *stream);
 /* Likewise: the counted subscribers whose end the publisher has yet to confirm. */
 uint32_t weft__topic_required_ended(const struct topic_stream *stream);
+/* Likewise: a lower bound of the count, also while that is unknown. */
+uint32_t weft__topic_required_min(const struct topic_stream *stream);
 /* The successor of the reader's peer has to find as many. */
 void weft__topic_required_on_restart(struct topic_reader *reader);
 /* For a stream that an offer to a required reader has just opened, before it is matched. */

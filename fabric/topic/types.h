@@ -221,7 +221,7 @@ struct topic_reader {
 	struct weft_loan *partial; /* the message at cursor, while offset bytes of it are sent */
 	uint32_t offset;
 	uint32_t slice_bytes; /* the longest lent fragment that its peer takes; 0: none */
-	uint32_t subscribers, required_count, required_ended;
+	uint32_t subscribers, required_count, required_ended, required_min; /* see topic_required_ack */
 	uint32_t counted_version; /* of uncounted, for its offers; 0: there is nothing to confirm */
 	uint32_t unacked_frames;  /* the window of a reader that does not block */
 	size_t unacked_bytes;

@@ -28,7 +28,7 @@ void weft__topic_uncounted_add_ended(const struct topic_core *core, struct topic
 void weft__topic_uncounted_keep(const struct topic_reader *reader);
 /* For an acknowledgement. */
 struct topic_uncounted weft__topic_uncounted(const struct topic_stream *stream);
-/* With the acknowledgement whose count has become the reader's required_count. */
+/* With the acknowledgement whose count has become the reader's required_count or required_min. */
 void weft__topic_uncounted_on_ack(const struct topic_core *core, struct topic_reader *reader,
 				  struct topic_uncounted uncounted);
 /* The publisher has counted the subscribers of the stream's version. The stream must be polled afterwards. */

@@ -39,12 +39,12 @@ static void leave(enum subscriber subscriber)
 }
 
 /* Like the end of its process, this leaves the session nothing to tell the next bridge. */
-static void kill_slow(void)
+static void die(enum subscriber subscriber)
 {
-	subscriptions[SLOW].is_required = false;
-	WEFT_LIST_FOR_EACH(at, &subscriptions[SLOW].readers)
+	subscriptions[subscriber].is_required = false;
+	WEFT_LIST_FOR_EACH(at, &subscriptions[subscriber].readers)
 		WEFT_CONTAINER_OF(at, struct topic_reader, in_subscription)->is_required = false;
-	leave(SLOW);
+	leave(subscriber);
 }
 
 /* The slow subscriber has not taken message 2, so later subscribers start after it. */
@@ -105,7 +105,7 @@ static void a_subscriber_that_skips_messages_replaces_none_in_any_recovery(void)
 		if (recovery == BOTH)
 			sim_kill(1);
 		if (dies)
-			kill_slow();
+			die(SLOW);
 		run(100 * SIM_MS);
 		join(THIRD, true);
 		if (recovery == BOTH)
@@ -137,7 +137,7 @@ static void a_death_is_reported_whenever_another_subscriber_opens_or_closes(void
 		sim_kill(0);
 		if (i & 1)
 			sim_kill(1);
-		kill_slow();
+		die(SLOW);
 		sim_start(0);
 		if (i & 1)
 			sim_start(1);
@@ -161,7 +161,7 @@ static void subscribers_that_close_around_a_restart_are_no_loss_and_hide_none(vo
 			if (now == IN_OUTAGE)
 				sim_kill(restarted);
 			if (now == IN_OUTAGE && dies)
-				kill_slow();
+				die(SLOW);
 			if (now == IN_RECOVERY)
 				restart_incomplete(restarted, SETTLE_NS);
 			if (now == moment) {
@@ -194,7 +194,7 @@ static void another_blocking_subscriber_repairs_no_death_after_the_grace_time(vo
 {
 	set_up(false);
 	sim_kill(0);
-	kill_slow();
+	die(SLOW);
 	restart_incomplete(0, 2 * TOPIC_GRACE_NS);
 	CU_ASSERT_EQUAL(finish(), 2);
 }
@@ -220,6 +220,92 @@ static void messages_that_follow_a_close_in_the_recovery_are_no_loss(void)
 	CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 0);
 	weft__topic_unsubscribe(SESSION(2), &other);
 	tear_down();
+}
+
+/* The count is unknown while host 2 does not answer. */
+static void a_close_beside_a_subscriber_that_has_not_answered_hides_no_later_death(void)
+{
+	for (unsigned int dies = 0; dies < 2; dies++) {
+		struct topic_subscription other = {.pattern = "reply", .is_required = true};
+
+		set_up(true);
+		join(THIRD, true);
+		run(SETTLE_NS);
+		CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+		sim.delays_acks = true;
+		run(100 * SIM_MS);
+		sim_pause(2, 500 * SIM_MS);
+		sim.delays_acks = false;
+		leave(THIRD);
+		run(200 * SIM_MS);
+		CU_ASSERT_EQUAL(weft__topic_required_count(publishers[1]), TOPIC_REQUIRED_UNKNOWN);
+		sim_kill(0);
+		sim_kill(1);
+		if (dies)
+			die(SLOW);
+		sim_start(0);
+		sim_start(1);
+		run(2 * TOPIC_GRACE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), dies ? 2 : 0);
+		weft__topic_unsubscribe(SESSION(2), &other);
+		tear_down();
+	}
+}
+
+/* The slow subscriber's message stays unacknowledged, so that the one on host 2 can replace none. */
+static void a_subscriber_that_opens_while_another_does_not_answer_is_counted(void)
+{
+	for (unsigned int dies = 0; dies < 2; dies++) {
+		struct topic_subscription other = {.pattern = "reply", .is_required = true};
+
+		set_up(true);
+		CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+		sim.delays_acks = true;
+		run(100 * SIM_MS);
+		sim_pause(2, 900 * SIM_MS);
+		sim.delays_acks = false;
+		join(THIRD, true);
+		run(600 * SIM_MS);
+		sim_kill(0);
+		sim_kill(1);
+		publish(1);
+		if (dies)
+			die(THIRD);
+		sim_start(0);
+		sim_start(1);
+		run(2 * TOPIC_GRACE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), dies ? 2 : 0);
+		weft__topic_unsubscribe(SESSION(2), &other);
+		tear_down();
+	}
+}
+
+static void a_later_end_that_is_reported_first_hides_none_from_the_outage(void)
+{
+	for (unsigned int is_behind = 0; is_behind < 2; is_behind++) {
+		struct topic_subscription other = {.pattern = "reply", .is_required = true}, staying = other;
+
+		set_up(true);
+		CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other) &&
+				weft__topic_subscribe(SESSION(2), &staying));
+		is_slow_taking = true;
+		run(SETTLE_NS);
+		sim_kill(1);
+		publish(1);
+		if (is_behind)
+			leave(STAYING);
+		run(100 * SIM_MS);
+		sim_pause(0, 1500 * SIM_MS);
+		sim_start(1);
+		run(700 * SIM_MS);
+		CU_ASSERT(weft__topic_take(SESSION(2), &other) && !weft__topic_take(SESSION(2), &other));
+		CU_ASSERT(weft__topic_take(SESSION(2), &staying) && !weft__topic_take(SESSION(2), &staying));
+		weft__topic_unsubscribe(SESSION(2), &other);
+		run(2 * TOPIC_GRACE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), is_behind ? 3 : 0);
+		weft__topic_unsubscribe(SESSION(2), &staying);
+		tear_down();
+	}
 }
 
 static uint64_t final_owed;
@@ -266,6 +352,9 @@ int main(int argc, char **argv)
 		SUITE_CASE(earlier_subscribers_that_came_and_went_are_no_loss),
 		SUITE_CASE(another_blocking_subscriber_repairs_no_death_after_the_grace_time),
 		SUITE_CASE(messages_that_follow_a_close_in_the_recovery_are_no_loss),
+		SUITE_CASE(a_close_beside_a_subscriber_that_has_not_answered_hides_no_later_death),
+		SUITE_CASE(a_subscriber_that_opens_while_another_does_not_answer_is_counted),
+		SUITE_CASE(a_later_end_that_is_reported_first_hides_none_from_the_outage),
 		SUITE_CASE(a_subscriber_that_finishes_at_once_is_found_once_after_each_restart),
 	};
 

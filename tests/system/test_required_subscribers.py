@@ -1,0 +1,88 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Across a restart of their weftd, no required subscriber hides the loss of another."""
+import signal
+import subprocess
+
+import pytest
+
+from harness import BUILD
+
+INTERPRETER = """
+import sys, weft
+def flush():
+    try:
+        publisher.flush()
+    except weft.Error:
+        print("failed")
+with weft.Node() as node:
+    for number, line in enumerate(sys.stdin):
+        exec(line)
+        print(f"done {number}.")
+"""
+OPEN = "required = node.subscribe('t', required=True)"
+# This keeps the stream in the session, which can then report that the required subscription has ended.
+OPEN_OTHER = "other = node.subscribe('t', policy='latest')"
+TAKE = "required.receive()"
+CLOSE = "required.close()"
+OPEN_PUBLISHER = "publisher = node.publisher('t')"
+PUBLISH = "publisher.publish(b'x')"
+
+
+def program(host, *statements):
+    """Its run() executes Python statements, and waits for each."""
+    process = host.start("/usr/bin/python3", "-u", "-c", INTERPRETER, stdin=subprocess.PIPE,
+                         env={"PYTHONPATH": str(BUILD / "apps/bindings/python")})
+
+    def run(*lines):
+        for line in lines:
+            number = process.stdout.count("done ")
+            process.popen.stdin.write(f"{line}\n".encode())
+            process.popen.stdin.flush()
+            process.expect(f"done {number}.")
+
+    process.run = run
+    process.run(*statements)
+    return process
+
+
+def flushes(publisher):
+    publisher.run("flush()")
+    return "failed" not in publisher.stdout
+
+
+@pytest.mark.parametrize("is_behind", [False, True])
+def test_a_close_in_the_outage_fails_the_publisher_only_if_it_misses_a_message(cluster, is_behind):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    early, late, staying = program(second, OPEN, OPEN_OTHER), program(second, OPEN), program(second, OPEN)
+    publisher = program(first, OPEN_PUBLISHER, "publisher.wait_for_subscribers(4)", PUBLISH)
+    for process in early, late, staying:
+        process.run(TAKE)
+    assert flushes(publisher)
+    cluster.kill(second)
+    publisher.run(*[PUBLISH] * is_behind)
+    early.run(CLOSE)
+    early.popen.send_signal(signal.SIGSTOP)
+    cluster.start(second)
+    staying.run(*[TAKE] * is_behind)
+    late.run(*[TAKE] * is_behind, CLOSE)
+    second.await_cluster()
+    early.popen.send_signal(signal.SIGCONT)
+    assert flushes(publisher) != is_behind
+
+
+@pytest.mark.parametrize("dies", [False, True])
+def test_a_subscriber_that_has_not_answered_the_publisher_hides_no_death(cluster, dies):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    stopped, other = program(second, OPEN, "required.sync()"), program(second, OPEN)
+    stopped.popen.send_signal(signal.SIGSTOP)
+    publisher = program(first, OPEN_PUBLISHER, "publisher.wait_for_subscribers(1)", PUBLISH)
+    other.run(TAKE)
+    cluster.kill(second)
+    publisher.run(PUBLISH)
+    if dies:
+        other.kill()
+    cluster.start(second)
+    stopped.popen.send_signal(signal.SIGCONT)
+    stopped.run(TAKE, TAKE)
+    other.run(*[TAKE] * (not dies))
+    assert flushes(publisher) != dies
