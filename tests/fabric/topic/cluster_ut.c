@@ -387,6 +387,10 @@ static void repeated_short_stalls_lose_nothing(void)
 static void outages_within_the_grace_time_lose_nothing_but_at_a_limit(void)
 {
 	explore(OUTAGES);
+	/* Some ranges of seeds miss one of the limits. */
+	for (unsigned int i = seed_count;
+	     i < 8 * seed_count && !(reached.refusals && reached.doubts && reached.full_sessions); i++)
+		CU_ASSERT_PTR_NULL(simulate(OUTAGES, seed + i, NO_FAULT));
 	CU_ASSERT(reached.refusals && reached.doubts && reached.full_sessions);
 }
 

@@ -206,7 +206,8 @@ class Topics(Workload):
             for topic, deliveries in seen.items():
                 is_owed_all = policy == "block" and statuses[topic] == "0"
                 for text in checkers.delivered_or_reported(deliveries, self.COUNT, is_owed_all):
-                    yield f"{topic} at {host} ({policy}): {text}"
+                    reports = [delivery for delivery in deliveries if delivery.data is None]
+                    yield f"{topic} at {host} ({policy}): {text}; its reports are {reports}"
 
 
 WORKLOADS = [Config, Queue, State, Lock, Election, Topics]
