@@ -221,8 +221,24 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 static bool has_found_all(const struct topic_reader *reader)
 {
 	if (reader->awaited == TOPIC_AWAITED_UNKNOWN)
-		return reader->subscribers && !topic_can_complete(reader->peer);
+		return reader->subscribers && !topic_lacks_counted(reader) && !topic_can_complete(reader->peer);
 	return reader->subscribers >= reader->awaited;
+}
+
+/*
+ * A lower count is not final while a restarted peer has yet to reach the last one, or while the peer acknowledges 0 because a reader
+ * has not answered.
+ */
+static void count_subscribers(struct topic_core *core, struct topic_reader *reader, uint32_t subscribers, bool is_final)
+{
+	bool was_lacking = topic_lacks_counted(reader);
+
+	reader->subscribers = subscribers;
+	if (topic_lacks_counted(reader) && (!is_final || (reader->awaited && was_lacking)))
+		return;
+	if (was_lacking && reader->needs_count && topic_is_recovering(reader->peer))
+		topic_request(core, reader->peer, TOPIC_DUE_QUERY); /* the next status can end the recovery */
+	reader->counted = subscribers;
 }
 
 /* What was in flight when it was given up may still arrive. The loss is repaired only once it has all that it missed since. */
@@ -397,7 +413,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 		reader->slice_bytes = fields.flags & TOPIC_ACK_RELAYS ? TOPIC_SLICE_BYTES : TOPIC_FRAGMENT_BYTES;
 	note_obstacles(core, reader, fields.flags);
 	reader->base = topic_max(reader->base, acked);
-	reader->subscribers = fields.ack.subscribers;
+	count_subscribers(core, reader, fields.ack.subscribers, acked && !is_outdated);
 	reader->owed_downstream = fields.ack.owed;
 	reader->received = fields.received;
 	count_arrived_blocks(core, reader);

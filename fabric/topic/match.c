@@ -4,6 +4,7 @@
  */
 #include "topic/linger.h"
 #include "topic/required.h"
+#include "topic/restart.h"
 
 #include <weft_internal/replay_topics.h>
 
@@ -63,6 +64,7 @@ static void match_peer(struct topic_core *core, struct topic_stream *stream, str
 		reader->generation = weft__topic_next_generation();
 		reader->base = UINT64_MAX;
 		reader->restarts = stream->offer.restarts;
+		reader->follows_restart = weft__topic_restart_is_recent(core, stream);
 		reader->heard_ns = core->now_ns;
 		reader->is_offer_due = true;
 		reader->may_have_finished = stream->required_finished;

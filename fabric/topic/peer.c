@@ -20,7 +20,7 @@
 #include <weft/hash.h>
 #include <weft_internal/replay_topics.h>
 
-#define SLOW_RECOVERY_NS UINT64_C(60000000000) /* how much longer the history may still repair a slow restart */
+#define DIGEST_SETTLING_NS UINT64_C(1000000000) /* for the acknowledgements that follow a change of hosts */
 #define PROBE_HEARTBEATS 3u
 #define SILENT_HEARTBEATS 8u
 
@@ -174,13 +174,32 @@ void weft__topic_peer_heard(struct topic_core *core, struct topic_peer *peer)
 		weft__topic_peer_resume(core, peer, false);
 }
 
-static void restart_reader(struct topic_reader *reader)
+/*
+ * Whether the reader may have counted other hosts than the digest has: in a recovery that did not end, or because hosts changed so
+ * late that the acknowledgement of a loss may not have followed.
+ */
+static bool has_outdated_digest(const struct topic_reader *reader, bool was_recovering)
 {
+	const struct topic_peer_status *status = &reader->peer->status;
+
+	if (!topic_is_bridge(reader->peer))
+		return false;
+	if (!was_recovering)
+		return reader->heard_ns <= status->digest_changed_ns && reader->acked < reader->stream->next &&
+		       reader->peer->liveness.lost_ns < status->digest_changed_ns + DIGEST_SETTLING_NS;
+	if (reader->awaited && (reader->needs_count || reader->awaited != TOPIC_AWAITED_UNKNOWN))
+		return reader->needs_count;
+	return status->digest != status->recovered_digest;
+}
+
+static void restart_reader(struct topic_reader *reader, bool was_recovering)
+{
+	reader->needs_count = has_outdated_digest(reader, was_recovering);
 	weft__topic_restart_begin(reader);
 	weft__topic_required_on_restart(reader);
 	/* A bridge acknowledges 0 while one of its blocking readers has not answered, and so is not counted. */
 	if (!reader->awaited)
-		reader->awaited = reader->acked && reader->subscribers ? reader->subscribers : TOPIC_AWAITED_UNKNOWN;
+		reader->awaited = reader->acked && reader->counted ? reader->counted : TOPIC_AWAITED_UNKNOWN;
 	reader->subscribers = 0;
 	reader->accepts_blocks = false;
 	reader->data_worker = 0;
@@ -193,6 +212,7 @@ static void restart_reader(struct topic_reader *reader)
 void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, bool has_restarted)
 {
 	bool is_used = !weft_list_empty(&peer->interests), was_timed_out = topic_is_timed_out(peer);
+	bool was_recovering = topic_is_recovering(peer);
 	enum topic_recovery recovery = is_used ? TOPIC_RECOVERING : TOPIC_RECOVERED;
 
 	WEFT_ASSERT(topic_is_away(peer));
@@ -215,7 +235,7 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 		struct topic_reader *reader = weft__topic_reader_find(stream, peer);
 
 		if (reader && has_restarted)
-			restart_reader(reader);
+			restart_reader(reader, was_recovering);
 		/* What the reader lacks may have been dropped here, so its seek must go upstream. */
 		if (reader && (was_timed_out || reader->has_primary))
 			reader->base = UINT64_MAX;
@@ -241,7 +261,8 @@ void weft__topic_reader_release(struct topic_core *core, struct topic_reader *re
 	topic_touch(core, reader->stream);
 }
 
-static void end_recovery(struct topic_core *core, struct topic_peer *peer)
+/* is_complete: the peer has found all subscribers. Otherwise the time for a repair has run out. */
+static void end_recovery(struct topic_core *core, struct topic_peer *peer, bool is_complete)
 {
 	bool needs_seek = topic_is_bridge(peer) && !topic_is_timed_out(peer); /* see topic_awaits_seek */
 
@@ -251,6 +272,10 @@ static void end_recovery(struct topic_core *core, struct topic_peer *peer)
 
 		if (!reader || !(reader->awaited || reader->is_required))
 			continue;
+		/* The status may have overtaken an acknowledgement of the end, which must not clear the loss. */
+		if (!needs_seek && reader->awaited && topic_lacks_counted(reader) &&
+		    (!is_complete || (topic_is_bridge(peer) && reader->stream->end)))
+			reader->stream->owed = topic_max(reader->stream->owed, weft__topic_reader_owed(reader));
 		if (!needs_seek)
 			reader->awaited = 0;
 		reader->recovery_end = reader->cursor;
@@ -261,17 +286,32 @@ static void end_recovery(struct topic_core *core, struct topic_peer *peer)
 	core->is_interest_due = true;
 }
 
+static bool has_found_hosts(struct topic_core *core, const struct topic_peer *bridge)
+{
+	if (bridge->status.digest != bridge->status.recovered_digest)
+		return false;
+	WEFT_LIST_FOR_EACH(at, &core->streams) {
+		const struct topic_reader *reader = weft__topic_reader_find(TOPIC_STREAM(at), bridge);
+
+		if (reader && topic_delays_recovery(reader))
+			return false;
+	}
+	return true;
+}
+
 void weft__topic_peer_review(struct topic_core *core, struct topic_peer *peer)
 {
 	/* Version 1 is empty, and is not sent to hosts. */
 	if (topic_is_recovering(peer) && topic_says(peer, TOPIC_STATUS_COMPLETE) &&
 	    topic_max(peer->interest.version, 1) >= peer->status.version &&
-	    (peer->zone == TOPIC_ZONE_HOSTS || peer->status.digest == peer->status.recovered_digest))
-		end_recovery(core, peer);
+	    (peer->zone == TOPIC_ZONE_HOSTS || has_found_hosts(core, peer)))
+		end_recovery(core, peer, true);
 	weft__topic_loss_on_interest(core, peer);
 	weft__topic_loss_review(core, peer);
-	if (!topic_is_recovering(peer))
+	if (!topic_is_recovering(peer) && peer->status.recovered_digest != peer->status.digest) {
+		peer->status.digest_changed_ns = peer->status.recovered_digest ? core->now_ns : 0;
 		peer->status.recovered_digest = peer->status.digest;
+	}
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS; /* our own status depends on it */
 	core->is_interest_due |= peer->announce.version !=
 				 peer->group->version; /* announce.c may wait for the peer's version */
@@ -334,8 +374,10 @@ uint64_t weft__topic_interested_hosts(const struct topic_core *core, bool *are_c
 
 static void expire_reader(struct topic_core *core, struct topic_reader *reader)
 {
-	if (((reader->awaited == TOPIC_AWAITED_UNKNOWN && reader->subscribers) || topic_awaits_seek(reader)) &&
-	    !topic_is_away(reader->peer))
+	bool may_have_all = reader->awaited == TOPIC_AWAITED_UNKNOWN && reader->subscribers &&
+			    !topic_lacks_counted(reader);
+
+	if ((may_have_all || topic_awaits_seek(reader)) && !topic_is_away(reader->peer))
 		weft__topic_reader_release(core, reader);
 	if (!reader->awaited && !topic_is_away(reader->peer))
 		return;
@@ -348,7 +390,7 @@ static void expire(struct topic_core *core, struct topic_peer *peer)
 {
 	peer->liveness.deadline_ns = WEFT_NEVER;
 	if (topic_is_timed_out(peer)) {
-		end_recovery(core, peer);
+		end_recovery(core, peer, false);
 		return;
 	}
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
@@ -369,7 +411,7 @@ static void expire(struct topic_core *core, struct topic_peer *peer)
 					   peer->state.recovery);
 	} else if (topic_is_recovering(peer)) {
 		weft__topic_peer_set_state(peer, TOPIC_CONNECTED, TOPIC_OVERDUE);
-		set_deadline(core, peer, SLOW_RECOVERY_NS);
+		set_deadline(core, peer, TOPIC_SLOW_RECOVERY_NS);
 	}
 	if (topic_is_timed_out(peer))
 		weft__topic_interests_refresh(core, peer);

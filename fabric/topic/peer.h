@@ -44,6 +44,7 @@ struct topic_peer_status {
 	uint64_t version;   /* of the interest that it describes */
 	uint64_t digest,
 		recovered_digest;     /* a session's id, or weft__topic_interested_hosts: now, and before a restart */
+	uint64_t digest_changed_ns;   /* of recovered_digest; 0: it is the first */
 	uint64_t startup_deadline_ns; /* until when publishers should wait for a bridge that is starting */
 	uint64_t unused_topics;       /* the complement of a session's filter (sync.h); 0 if it sends none */
 	bool had_rules;               /* before its last restart */
@@ -240,6 +241,19 @@ static inline bool topic_has_rules(const struct topic_peer *peer)
 static inline bool topic_can_complete(const struct topic_peer *peer)
 {
 	return peer->status.flags && (peer->zone == TOPIC_ZONE_HOSTS || peer->status.recovered_digest);
+}
+
+/* Whether its peer reports fewer subscribers than have been counted behind it. */
+static inline bool topic_lacks_counted(const struct topic_reader *reader)
+{
+	return reader->subscribers < reader->counted;
+}
+
+/* Whether its bridge stays in recovery although the digest of hosts matches. */
+static inline bool topic_delays_recovery(const struct topic_reader *reader)
+{
+	return reader->needs_count && reader->awaited && (reader->is_blocking || reader->owed) &&
+	       topic_lacks_counted(reader);
 }
 
 /* Whether its acknowledgements are ignored, and the stream's end is withheld. */

@@ -161,6 +161,8 @@ void weft__topic_stream_trim(struct topic_stream *stream, uint64_t sequence);
 
 struct topic_reader *weft__topic_reader_open(struct topic_stream *stream);
 struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, const struct topic_peer *peer);
+/* The start of an unacknowledged loss at the reader or behind it, or 0. */
+uint64_t weft__topic_reader_owed(const struct topic_reader *reader);
 /* The first message that a peer's subscribers may lack. */
 uint64_t weft__topic_reader_first_owed(const struct topic_reader *reader);
 void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "topic/required.h"
 
+#include "topic/restart.h"
 #include "topic/uncounted.h"
 
 #define REMOVAL_WAIT_NS UINT64_C(1000000000)
@@ -179,13 +180,6 @@ void weft__topic_required_on_restart(struct topic_reader *reader)
 		reader->recount_from = topic_max(reader->passed, reader->start);
 }
 
-/* Upstream had acknowledgements up to this message at the latest restart. 0: there has been none. */
-static uint64_t restarted_at(const struct topic_stream *stream)
-{
-	return topic_max(stream->offer.restarts.of[TOPIC_PUBLISHER_BRIDGE].sequence,
-			 stream->offer.restarts.of[TOPIC_SUBSCRIBER_BRIDGE].sequence);
-}
-
 /* An end is judged at once, since the messages that are published later are no loss. */
 static void accept_ended(struct topic_reader *reader, const struct topic_required_ack *ack)
 {
@@ -258,7 +252,8 @@ void weft__topic_required_on_ack(const struct topic_core *core, struct topic_rea
 	bool takes_count = reader->recount_from ? recount(reader, ack) : count != TOPIC_REQUIRED_UNKNOWN || has_ended;
 
 	/* An end from the outage is judged here, since upstream hears only of the highest. */
-	if (!reader->has_answered && ack->ended && restarted_at(reader->stream) && end >= restarted_at(reader->stream))
+	if (!reader->has_answered && ack->ended && topic_restarted_at(reader->stream) &&
+	    end >= topic_restarted_at(reader->stream))
 		report_loss(reader->stream, end);
 	if (takes_count) {
 		if (reader->required_ended != ack->ended)
@@ -274,7 +269,7 @@ void weft__topic_required_on_ack(const struct topic_core *core, struct topic_rea
 	reader->required_end = topic_max(reader->required_end, end);
 	if (reader->is_required && has_ended)
 		report_loss(reader->stream, topic_max(end, acked));
-	if (!reader->is_required || !(has_ended || restarted_at(reader->stream)))
+	if (!reader->is_required || !(has_ended || topic_restarted_at(reader->stream)))
 		risen = 0;
 	if (reader->required_count != before || risen)
 		tell_upstream(reader->stream, risen);

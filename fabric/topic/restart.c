@@ -52,3 +52,29 @@ uint64_t weft__topic_restart_owed(const struct topic_core *core, const struct to
 	}
 	return owed;
 }
+
+bool weft__topic_restart_is_recent(const struct topic_core *core, const struct topic_stream *stream)
+{
+	for (unsigned int hop = 0; hop < TOPIC_RESTART_HOPS; hop++) {
+		uint64_t time_ns = stream->offer.restarts.of[hop].time_ns;
+
+		if (time_ns && core->now_ns - time_ns < topic_after(core->grace_ns, TOPIC_SLOW_RECOVERY_NS))
+			return true;
+	}
+	return false;
+}
+
+/*
+ * A peer that has never answered may have a subscriber that is older than the publisher, and would have asked for everything. A
+ * restarted bridge may find a peer late, which is then owed messages from before its reader's start.
+ */
+uint64_t weft__topic_reader_first_owed(const struct topic_reader *reader)
+{
+	uint64_t restarted_at = topic_restarted_at(reader->stream);
+
+	if (!reader->has_answered)
+		return 1;
+	if (reader->follows_restart && restarted_at && (reader->acked || reader->start >= topic_head(reader->stream)))
+		return topic_max(reader->acked, topic_min(reader->start, restarted_at));
+	return topic_max(reader->acked, reader->start);
+}

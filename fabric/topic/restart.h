@@ -23,6 +23,8 @@ struct topic_restarts weft__topic_restarts_of_offer(const struct topic_core *cor
 /* The first message that the subscription is owed, or UINT64_MAX. */
 uint64_t weft__topic_restart_owed(const struct topic_core *core, const struct topic_stream *stream,
 				  const struct topic_subscription *subscription);
+/* Whether a bridge on the stream's route may still be finding its earlier subscribers. */
+bool weft__topic_restart_is_recent(const struct topic_core *core, const struct topic_stream *stream);
 
 /* A bridge acknowledges 0 while one of its blocking readers has not answered. */
 static inline void topic_restart_on_ack(struct topic_reader *reader)
@@ -32,6 +34,20 @@ static inline void topic_restart_on_ack(struct topic_reader *reader)
 
 		*restart = (struct topic_restart){topic_max(restart->sequence, reader->acked), 0};
 	}
+}
+
+/* Whether no acknowledgement has counted since a restart on the reader's route. */
+static inline bool topic_restart_is_pending(const struct topic_reader *reader)
+{
+	return reader->restarts.of[TOPIC_PUBLISHER_BRIDGE].time_ns ||
+	       reader->restarts.of[TOPIC_SUBSCRIBER_BRIDGE].time_ns;
+}
+
+/* Upstream had acknowledgements up to this message at the latest restart. 0: there has been none. */
+static inline uint64_t topic_restarted_at(const struct topic_stream *stream)
+{
+	return topic_max(stream->offer.restarts.of[TOPIC_PUBLISHER_BRIDGE].sequence,
+			 stream->offer.restarts.of[TOPIC_SUBSCRIBER_BRIDGE].sequence);
 }
 
 #endif

@@ -7,6 +7,8 @@
 
 #include <stdint.h>
 
+#define TOPIC_SLOW_RECOVERY_NS UINT64_C(60000000000) /* how much longer the history may still repair a slow restart */
+
 /* restart.h: the subscriptions that were open at time_ns are owed the messages from sequence on. */
 struct topic_restart {
 	uint64_t sequence;

@@ -6,6 +6,7 @@
 #include "topic/linger.h"
 #include "topic/loss.h"
 #include "topic/required.h"
+#include "topic/restart.h"
 #include "topic/sync.h"
 
 #define IDLE_STREAMS_MAX 16384u
@@ -69,7 +70,7 @@ struct topic_reader *weft__topic_reader_find(const struct topic_stream *stream, 
 	return NULL;
 }
 
-static uint64_t owed_to(const struct topic_reader *reader)
+uint64_t weft__topic_reader_owed(const struct topic_reader *reader)
 {
 	return topic_max(reader->owed < topic_head(reader->stream) ? reader->owed : 0, reader->owed_downstream);
 }
@@ -79,24 +80,20 @@ uint64_t weft__topic_stream_owed(const struct topic_stream *stream)
 	uint64_t owed = stream->owed;
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		owed = topic_max(owed, owed_to(TOPIC_READER(at)));
+		owed = topic_max(owed, weft__topic_reader_owed(TOPIC_READER(at)));
 	return owed;
-}
-
-/* A peer that has never answered may have a subscriber that is older than the publisher, and would have asked for everything. */
-uint64_t weft__topic_reader_first_owed(const struct topic_reader *reader)
-{
-	return reader->has_answered ? topic_max(reader->acked, reader->start) : 1;
 }
 
 void weft__topic_reader_close(struct topic_core *core, struct topic_reader *reader)
 {
 	weft__topic_trees_drop(core, reader);
 	weft__topic_required_on_close(core, reader);
-	reader->stream->owed = topic_max(reader->stream->owed, owed_to(reader));
+	reader->stream->owed = topic_max(reader->stream->owed, weft__topic_reader_owed(reader));
 	if (reader->lag)
 		*reader->subscription->lag -= reader->lag;
 	if (reader->peer) {
+		if (topic_delays_recovery(reader)) /* the next status can end it */
+			topic_request(core, reader->peer, TOPIC_DUE_QUERY);
 		weft__topic_loss_on_close(core, reader);
 		topic_clear_unacked(reader);
 		topic_count_lent(core, reader, -(int32_t)reader->lent_blocks);
@@ -237,10 +234,12 @@ unsigned int weft__topic_stream_subscribers(const struct topic_stream *stream)
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
 		const struct topic_reader *reader = TOPIC_READER(at);
-		bool is_known = topic_is_held(reader) && reader->awaited != TOPIC_AWAITED_UNKNOWN;
 
-		if (!reader->is_closing && !topic_is_gone(reader->peer))
-			count += is_known ? reader->awaited : reader->subscribers;
+		if (reader->is_closing || topic_is_gone(reader->peer))
+			continue;
+		/* A dip would let upstream release a restarted bridge before that has found all hosts. */
+		count += topic_restart_is_pending(reader) && !topic_is_timed_out(reader->peer) ? reader->counted
+											       : reader->subscribers;
 	}
 	return (unsigned int)topic_min(count, UINT32_MAX);
 }

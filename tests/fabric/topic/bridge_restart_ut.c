@@ -80,12 +80,164 @@ static void a_subscriber_that_has_ended_meanwhile_does_not_hold_the_publisher(vo
 	close_cluster();
 }
 
+/* The number of subscribers is only a lower bound if one has not answered, or if the publisher opens in a recovery. */
+static void a_host_that_was_counted_is_missed_although_the_number_was_not_final(void)
+{
+	for (unsigned int i = 0; i < 2 * 2; i++) {
+		struct topic_subscription other = {.pattern = "reply", .depth = 8}, silent = {.pattern = "reply"};
+		bool opens_in_recovery = i & 1, is_missing = i & 2;
+		struct topic_stream *stream;
+
+		open_cluster(4, 0);
+		subscribe();
+		CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+		run_for(SETTLE_NS);
+		stream = publishers[1];
+		if (opens_in_recovery) {
+			sim_kill(1);
+			sim.hosts[1].stays_incomplete = true;
+			sim_start(1);
+			run_for(SETTLE_NS / 2);
+			CU_ASSERT_FATAL(weft__topic_publisher_open(SESSION(1), "reply", &stream) == 0);
+		} else {
+			sim.delays_acks = true;
+			CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(3), &silent));
+		}
+		run_for(SETTLE_NS / 4);
+		CU_ASSERT_EQUAL(weft__topic_stream_subscribers(stream), 2);
+		sim_kill(1);
+		sim.delays_acks = false;
+		if (!opens_in_recovery)
+			weft__topic_unsubscribe(SESSION(3), &silent);
+		sim.hosts[1].stays_incomplete = true;
+		if (is_missing)
+			sim_pause(0, 3 * TOPIC_GRACE_NS);
+		CU_ASSERT(weft__topic_publish(SESSION(1), stream, "x", 1, NULL) == 0);
+		sim_start(1);
+		run_for(2 * TOPIC_GRACE_NS);
+		CU_ASSERT_EQUAL(replies, !is_missing);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(stream) != 0, is_missing);
+		weft__topic_unsubscribe(SESSION(2), &other);
+		close_cluster();
+	}
+}
+
+static void a_host_that_is_found_late_and_lost_again_is_owed_the_messages_of_the_outage(void)
+{
+	struct topic_subscription other = {.pattern = "reply", .depth = 8};
+
+	open_cluster(3, 0);
+	subscribe();
+	CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+	run_for(SETTLE_NS);
+	sim_kill(1);
+	publish(1);
+	sim_pause(0, SETTLE_NS / 2);
+	sim_start(1);
+	idle_for(SETTLE_NS);
+	sim_kill(0);
+	idle_for(3 * TOPIC_GRACE_NS);
+	CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 1);
+	sim_start(0);
+	weft__topic_unsubscribe(SESSION(2), &other);
+	close_cluster();
+}
+
+/* Host 0 is gone before the first restart, and returns with it, so the session's digest of hosts lacks it. */
+static void a_host_that_came_during_a_recovery_is_missed_after_the_next_restart(void)
+{
+	struct topic_subscription other = {.pattern = "reply"};
+
+	open_cluster(3, 0);
+	CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+	sim_kill(0);
+	run_for(3 * TOPIC_GRACE_NS);
+	sim_kill(1);
+	sim_start(0);
+	subscribe();
+	sim.hosts[1].stays_incomplete = true;
+	sim_start(1);
+	run_for(SETTLE_NS);
+	sim.hosts[1].stays_incomplete = false;
+	run_for(2 * TOPIC_GRACE_NS);
+	CU_ASSERT_EQUAL(weft__topic_stream_subscribers(publishers[1]), 2);
+	sim_kill(1);
+	sim_kill(0);
+	publish(1);
+	sim_start(1);
+	for (unsigned int round = 0; round < 40; round++) { /* beyond the time for a repair */
+		run_for(TOPIC_GRACE_NS / 2);
+		while (weft__topic_take(SESSION(2), &other))
+			continue;
+		CU_ASSERT(weft__topic_stream_owed(publishers[1]) || weft__topic_stream_acked(publishers[1], true) <= 1);
+	}
+	sim_start(0);
+	weft__topic_unsubscribe(SESSION(2), &other);
+	close_cluster();
+}
+
+/* The publisher's weftd dies at each step of the recovery of host 2, and its successor does not reach host 0. */
+static void the_recovery_of_one_host_does_not_lower_the_count_for_another(void)
+{
+	for (unsigned int steps = 0; steps < 40; steps++) {
+		struct topic_subscription other = {.pattern = "reply"};
+
+		open_cluster(3, 0);
+		subscribe();
+		CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+		run_for(SETTLE_NS);
+		sim_kill(2);
+		sim.delays_acks = true;
+		sim_start(2);
+		run_for(steps * (4 * SIM_STEP_NS));
+		CU_ASSERT_EQUAL(weft__topic_stream_subscribers(publishers[1]), 2);
+		sim_kill(1);
+		sim.delays_acks = false;
+		sim_pause(0, 3 * TOPIC_GRACE_NS);
+		publish(1);
+		sim_start(1);
+		run_for(SETTLE_NS);
+		while (weft__topic_take(SESSION(2), &other))
+			continue;
+		run_for(2 * TOPIC_GRACE_NS - SETTLE_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), 1);
+		weft__topic_unsubscribe(SESSION(2), &other);
+		close_cluster();
+	}
+}
+
+/* Host 2 leaves after the idle publisher's last acknowledgement. */
+static void an_earlier_change_of_hosts_does_not_make_an_end_a_loss(void)
+{
+	struct topic_subscription other = {.pattern = "reply"};
+
+	open_cluster(3, 0);
+	subscribe();
+	CU_ASSERT_FATAL(weft__topic_subscribe(CLIENT, &other));
+	run_for(SETTLE_NS);
+	sim_kill(2);
+	run_for(3 * TOPIC_GRACE_NS);
+	sim_kill(1);
+	weft__topic_unsubscribe(CLIENT, &other);
+	publish(1);
+	sim_start(1);
+	run_for(SETTLE_NS);
+	CU_ASSERT(weft__topic_stream_acked(publishers[1], true) == 2 && !weft__topic_stream_owed(publishers[1]));
+	sim_start(2);
+	close_cluster();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
 		SUITE_CASE(an_acknowledgement_that_the_end_of_the_recovery_overtakes_does_not_count),
 		SUITE_CASE(nor_does_it_behind_a_repeated_seek),
 		SUITE_CASE(a_subscriber_that_has_ended_meanwhile_does_not_hold_the_publisher),
+		SUITE_CASE(a_host_that_was_counted_is_missed_although_the_number_was_not_final),
+		SUITE_CASE(a_host_that_is_found_late_and_lost_again_is_owed_the_messages_of_the_outage),
+		SUITE_CASE(a_host_that_came_during_a_recovery_is_missed_after_the_next_restart),
+		SUITE_CASE(the_recovery_of_one_host_does_not_lower_the_count_for_another),
+		SUITE_CASE(an_earlier_change_of_hosts_does_not_make_an_end_a_loss),
 	};
 
 	return suite_main("recovery of a bridge", cases, SUITE_COUNT(cases), argc, argv);
