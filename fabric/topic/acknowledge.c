@@ -4,6 +4,7 @@
  */
 #include "topic/required.h"
 #include "topic/restart.h"
+#include "topic/session_set.h"
 #include "topic/uncounted.h"
 
 #include <weft/hash.h>
@@ -71,7 +72,7 @@ static bool has_news(const struct topic_stream *stream, const struct topic_ack *
 	return stream->ack.frames || ack->refusal != last->refusal || ack->acked != last->acked ||
 	       ack->owed != last->owed || ack->subscribers != last->subscribers || ack->depth != last->depth ||
 	       ack->blocker_hash != last->blocker_hash || ack->receipts_hash != last->receipts_hash ||
-	       ack->uses_trees != last->uses_trees;
+	       ack->uses_trees != last->uses_trees || ack->sessions_sum != last->sessions_sum;
 }
 
 /* A lone message's acknowledgement is urgent because it can then share a packet with the transport's own. */
@@ -80,6 +81,7 @@ static bool is_urgent(const struct topic_stream *stream, const struct topic_ack 
 	const struct topic_ack *last = &stream->ack.last;
 
 	if (stream->ack.urgency != TOPIC_ACK_ON_NEWS || ack->subscribers != last->subscribers ||
+	    ack->sessions_sum != last->sessions_sum ||
 	    (stream->receive.pace >= TOPIC_LONE && ack->acked == stream->next) ||
 	    (last->acked < stream->publish.flush_end && ack->acked >= stream->publish.flush_end))
 		return true;
@@ -105,7 +107,7 @@ static uint64_t delay_for(const struct topic_core *core, const struct topic_stre
 		       : 2 * TOPIC_LAZY_DELAY_NS;
 }
 
-static void encode_required(const struct topic_stream *stream, struct weft__encoder *out)
+static void encode_required(const struct topic_stream *stream, bool ends_frame, struct weft__encoder *out)
 {
 	const struct topic_uncounted uncounted = weft__topic_uncounted(stream);
 	uint32_t count = weft__topic_required_count(stream), min = weft__topic_required_min(stream);
@@ -113,7 +115,7 @@ static void encode_required(const struct topic_stream *stream, struct weft__enco
 
 	weft__encode_uint(out, stream->required_end, 8);
 	weft__encode_uint(out, count, 4);
-	if (!uncounted.version && !ended && min == count)
+	if (ends_frame && !uncounted.version && !ended && min == count)
 		return;
 	weft__encode_uint(out, uncounted.version, 4);
 	weft__encode_uint(out, uncounted.count, 4);
@@ -130,6 +132,7 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	unsigned int flags = TOPIC_ACK_BLOCKS | ack->refusal;
 	unsigned int more_flags = (weft__topic_is_adaptable(stream) ? TOPIC_ACK_ADAPTS : 0) |
 				  (stream->was_required ? TOPIC_ACK_REQUIRED_END : 0);
+	bool has_list = core->is_bridge || ack->sessions_sum;
 
 	flags |= route.peer->transport->send_packet ? TOPIC_ACK_RELAYS : 0;
 	flags |= ack->uses_trees ? TOPIC_ACK_IN_TREES : 0;
@@ -147,12 +150,14 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	weft__encode_text(&out, blocker->host);
 	weft__encode_uint(&out, flags, 1);
 	weft__encode_uint(&out, core->data_worker, 1);
-	if (ack->receipts_hash || more_flags)
+	if (ack->receipts_hash || more_flags || has_list)
 		weft__topic_receipts_encode(stream, &out);
-	if (more_flags)
+	if (more_flags || has_list)
 		weft__encode_uint(&out, more_flags, 1);
 	if (stream->was_required)
-		encode_required(stream, &out);
+		encode_required(stream, !has_list, &out);
+	if (has_list)
+		weft__topic_session_set_encode(core, stream, &out);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
@@ -177,6 +182,7 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		.owed = owed_of(core, stream),
 		.refusal = weft__topic_stream_is_refused(stream) ? TOPIC_ACK_REFUSED : 0,
 		.subscribers = weft__topic_stream_subscribers(stream),
+		.sessions_sum = weft__topic_session_set_sum(core, stream),
 		.depth = depth_of(stream),
 		.blocker_hash = blocker.pid + (*blocker.host ? weft_hash_string(blocker.host) : 0),
 		.receipts_hash = weft__topic_receipts_hash(stream),
@@ -222,23 +228,25 @@ static bool has_found_all(const struct topic_reader *reader)
 {
 	if (reader->awaited == TOPIC_AWAITED_UNKNOWN)
 		return reader->subscribers && !topic_lacks_counted(reader) && !topic_can_complete(reader->peer);
-	return reader->subscribers >= reader->awaited;
+	return reader->subscribers >= reader->awaited && !reader->sessions.has_missing;
 }
 
 /*
  * A lower count is not final while a restarted peer has yet to reach the last one, or while the peer acknowledges 0 because a reader
  * has not answered.
  */
-static void count_subscribers(struct topic_core *core, struct topic_reader *reader, uint32_t subscribers, bool is_final)
+static void count_subscribers(struct topic_core *core, struct topic_reader *reader, uint32_t subscribers,
+			      struct weft__decoder *sessions, bool is_final)
 {
 	bool was_lacking = topic_lacks_counted(reader);
 
+	is_final &= !(reader->awaited && was_lacking);
 	reader->subscribers = subscribers;
-	if (topic_lacks_counted(reader) && (!is_final || (reader->awaited && was_lacking)))
-		return;
-	if (was_lacking && reader->needs_count && topic_is_recovering(reader->peer))
+	if (is_final || subscribers > reader->counted)
+		reader->counted = subscribers;
+	weft__topic_session_set_receive(reader, sessions, is_final);
+	if (was_lacking && !topic_lacks_counted(reader) && reader->needs_count && topic_is_recovering(reader->peer))
 		topic_request(core, reader->peer, TOPIC_DUE_QUERY); /* the next status can end the recovery */
-	reader->counted = subscribers;
 }
 
 /* What was in flight when it was given up may still arrive. The loss is repaired only once it has all that it missed since. */
@@ -413,7 +421,7 @@ bool weft__topic_ack_receive(struct topic_core *core, struct topic_peer *peer, u
 		reader->slice_bytes = fields.flags & TOPIC_ACK_RELAYS ? TOPIC_SLICE_BYTES : TOPIC_FRAGMENT_BYTES;
 	note_obstacles(core, reader, fields.flags);
 	reader->base = topic_max(reader->base, acked);
-	count_subscribers(core, reader, fields.ack.subscribers, acked && !is_outdated);
+	count_subscribers(core, reader, fields.ack.subscribers, in, acked && !is_outdated);
 	reader->owed_downstream = fields.ack.owed;
 	reader->received = fields.received;
 	count_arrived_blocks(core, reader);

@@ -4,8 +4,8 @@
  * grace time. Then it times out: it holds nobody up, but its readers stay, to tell its subscribers what they missed.
  *
  * A bridge that has restarted knows nothing, so it would acknowledge messages for subscribers that it has not found yet. It
- * recovers: it inherits its predecessor's interest, and its acknowledgements of a stream count only once it has as many
- * subscribers as before, or says that it has found all that there are.
+ * recovers: it inherits its predecessor's interest, and its acknowledgements of a stream count only once it has the
+ * subscribers from before (session_set.h), or says that it has found all that there are.
  *
  * A bridge that is stopped or hangs keeps its socket open, so a session that waits for it probes it. One that does not answer is
  * silent: away, but its streams to us stay attached, because it would not know that it has to offer them again.
@@ -201,6 +201,7 @@ static void restart_reader(struct topic_reader *reader, bool was_recovering)
 	if (!reader->awaited)
 		reader->awaited = reader->acked && reader->counted ? reader->counted : TOPIC_AWAITED_UNKNOWN;
 	reader->subscribers = 0;
+	reader->sessions.has_missing = reader->sessions.count != 0;
 	reader->accepts_blocks = false;
 	reader->data_worker = 0;
 	reader->slice_bytes = 0;
@@ -374,8 +375,12 @@ uint64_t weft__topic_interested_hosts(const struct topic_core *core, bool *are_c
 
 static void expire_reader(struct topic_core *core, struct topic_reader *reader)
 {
+	const struct topic_peer_status *status = &reader->peer->status;
+	/* Without a final count, a missing host may have blocking subscribers that the reader has never heard of. */
+	bool may_lack_host = reader->is_blocking && topic_is_bridge(reader->peer) && status->recovered_digest &&
+			     status->digest != status->recovered_digest;
 	bool may_have_all = reader->awaited == TOPIC_AWAITED_UNKNOWN && reader->subscribers &&
-			    !topic_lacks_counted(reader);
+			    !topic_lacks_counted(reader) && !may_lack_host;
 
 	if ((may_have_all || topic_awaits_seek(reader)) && !topic_is_away(reader->peer))
 		weft__topic_reader_release(core, reader);

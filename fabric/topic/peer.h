@@ -243,10 +243,10 @@ static inline bool topic_can_complete(const struct topic_peer *peer)
 	return peer->status.flags && (peer->zone == TOPIC_ZONE_HOSTS || peer->status.recovered_digest);
 }
 
-/* Whether its peer reports fewer subscribers than have been counted behind it. */
+/* Whether its peer's last report lacks subscribers that have been counted behind it. */
 static inline bool topic_lacks_counted(const struct topic_reader *reader)
 {
-	return reader->subscribers < reader->counted;
+	return reader->subscribers < reader->counted || reader->sessions.has_missing;
 }
 
 /* Whether its bridge stays in recovery although the digest of hosts matches. */

@@ -5,6 +5,7 @@
 #ifndef WEFT_TOPIC_RESTART_TYPES_H
 #define WEFT_TOPIC_RESTART_TYPES_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #define TOPIC_SLOW_RECOVERY_NS UINT64_C(60000000000) /* how much longer the history may still repair a slow restart */
@@ -27,6 +28,14 @@ struct topic_uncounted {
 	uint64_t start; /* the highest of their first messages */
 	uint32_t count;
 	uint32_t version; /* changes when one is added, or a counted one ends. 0: the publisher has confirmed it */
+};
+
+/* session_set.h: the sessions with blocking subscribers behind a reader. */
+struct topic_session_set {
+	uint32_t *ids; /* NULL: the sum is the only id, if there is one */
+	uint32_t sum;
+	uint16_t count;
+	bool has_missing; /* the peer has restarted, or its last acknowledgement lacked one of them */
 };
 
 #endif

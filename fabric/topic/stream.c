@@ -101,6 +101,7 @@ void weft__topic_reader_close(struct topic_core *core, struct topic_reader *read
 	if (reader->partial)
 		weft_loan_release(reader->partial);
 	weft__topic_receipts_release(reader);
+	free(reader->sessions.ids);
 	weft_list_remove(&reader->link);
 	weft_list_remove(&reader->in_subscription);
 	weft_list_remove(&reader->in_ready);

@@ -253,6 +253,7 @@ struct topic_reader {
 	uint64_t required_end, passed;   /* of the peer's stream; and the highest acked that no tree has carried */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
 	struct topic_restarts restarts;
+	struct topic_session_set sessions;
 	struct topic_uncounted uncounted; /* of required_count */
 	uint64_t recount_from; /* acked at its peer's restart, until the required subscribers are found again; else 0 */
 	struct topic_reader_tree tree;
@@ -265,7 +266,7 @@ struct topic_position {
 
 struct topic_ack {
 	uint64_t acked, owed;
-	uint32_t subscribers, depth;
+	uint32_t subscribers, depth, sessions_sum;
 	unsigned int refusal;  /* TOPIC_ACK_REFUSED, or 0 */
 	uint64_t blocker_hash; /* every stream keeps its last acknowledgement, and the name is long */
 	uint64_t receipts_hash;
@@ -381,8 +382,6 @@ struct topic_notice {
 	uint64_t span_ns;   /* it spares the subscriptions that were older than this at until_ns; WEFT_NEVER: none */
 	uint64_t margin_ns; /* it also concerns synced subscriptions that opened this long after until_ns */
 };
-
-struct topic_core;
 
 /* loss.c */
 struct topic_losses {

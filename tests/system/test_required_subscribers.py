@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Across a restart of their weftd, no required subscriber hides the loss of another."""
+"""Across a restart of a weftd, no subscriber hides the loss of another."""
 import signal
 import subprocess
 
@@ -86,3 +86,21 @@ def test_a_subscriber_that_has_not_answered_the_publisher_hides_no_death(cluster
     stopped.run(TAKE, TAKE)
     other.run(*[TAKE] * (not dies))
     assert flushes(publisher) != dies
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_new_subscriber_does_not_stand_in_for_a_blocking_one_on_a_lost_host(cluster, is_lost):
+    first, second, third, fourth = cluster.up(4, "--grace", "10s", voters=1)
+    blocking = "other = node.subscribe('t', policy='block')"
+    old = program(third, blocking)
+    program(fourth, "other = node.subscribe('unrelated')", "other.sync()")
+    publisher = program(second, OPEN_PUBLISHER, "publisher.wait_for_subscribers(1)", PUBLISH)
+    old.run("other.receive()")
+    assert flushes(publisher)
+    cluster.kill(second)
+    cluster.kill(third if is_lost else fourth)
+    program(first, OPEN_OTHER)
+    publisher.run(PUBLISH)
+    cluster.start(second)
+    old.run(*["other.receive()"] * (not is_lost))
+    assert flushes(publisher) != is_lost

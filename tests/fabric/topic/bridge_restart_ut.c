@@ -227,6 +227,100 @@ static void an_earlier_change_of_hosts_does_not_make_an_end_a_loss(void)
 	close_cluster();
 }
 
+enum newcomer_case { OPENS_IN_THE_OUTAGE, OPENS_UNSEEN_BEFORE_IT, BOTH_BRIDGES_RESTART, NEWCOMER_CASES };
+
+/* Host 2 gains a subscriber, and the publisher's weftd returns without reaching host 0 if is_missing, or else host 3. */
+static void restart_with_a_new_subscriber(enum newcomer_case variant, unsigned int depth, bool is_missing)
+{
+	struct topic_subscription other = {.pattern = "reply", .depth = depth};
+
+	open_cluster(4, 0);
+	subscribe();
+	run_for(SETTLE_NS);
+	sim.delays_local_acks = variant == OPENS_UNSEEN_BEFORE_IT;
+	if (variant != OPENS_UNSEEN_BEFORE_IT)
+		sim_kill(1);
+	CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+	run_for(HEARTBEATS_NS);
+	sim_kill(1);
+	sim.delays_local_acks = false;
+	sim_pause(is_missing ? 0 : 3, 4 * TOPIC_GRACE_NS);
+	publish(1);
+	if (variant == BOTH_BRIDGES_RESTART) {
+		sim_kill(2);
+		sim_start(2);
+	}
+	sim_start(1);
+	for (unsigned int round = 0; round < 8; round++) {
+		run_for(TOPIC_GRACE_NS / 4);
+		while (weft__topic_take(SESSION(2), &other))
+			continue;
+	}
+	CU_ASSERT_EQUAL(replies, !is_missing);
+	CU_ASSERT_EQUAL(weft__topic_stream_owed(publishers[1]), is_missing);
+	CU_ASSERT(is_missing || weft__topic_stream_acked(publishers[1], true) == 2);
+	weft__topic_unsubscribe(SESSION(2), &other);
+	close_cluster();
+}
+
+static void a_new_subscriber_does_not_stand_in_for_an_unreachable_one(void)
+{
+	for (unsigned int i = 0; i < 2 * NEWCOMER_CASES; i++)
+		restart_with_a_new_subscriber(i / 2, i % 2 * 8, true);
+}
+
+static void nor_does_it_make_the_loss_of_an_unrelated_host_a_failure(void)
+{
+	for (unsigned int i = 0; i < 2 * NEWCOMER_CASES; i++)
+		restart_with_a_new_subscriber(i / 2, i % 2 * 8, false);
+}
+
+/* Another session id stands for a new session, which the restarted weftd of host 0 finds while the old one is stopped. */
+static void nor_does_it_stand_in_for_a_stopped_one_on_its_host(void)
+{
+	for (unsigned int restarts = 1; restarts <= 2; restarts++) {
+		open_cluster(3, 0);
+		subscribe();
+		run_for(SETTLE_NS);
+		sim_kill(0);
+		CLIENT->session_id += 2;
+		sim.hosts[0].stays_incomplete = true;
+		publish(1);
+		if (restarts == 2) {
+			sim_kill(1);
+			sim_start(1);
+		}
+		sim_start(0);
+		run_for(2 * TOPIC_GRACE_NS);
+		CU_ASSERT(weft__topic_stream_owed(publishers[1]) != 0);
+		close_cluster();
+	}
+}
+
+static void a_publisher_that_opens_in_the_outage_misses_a_host_although_another_answers(void)
+{
+	for (unsigned int is_missing = 0; is_missing < 2; is_missing++) {
+		struct topic_subscription other = {.pattern = "reply", .depth = 8};
+		struct topic_stream *stream;
+
+		open_cluster(3, 0);
+		subscribe();
+		CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
+		run_for(SETTLE_NS);
+		sim_kill(1);
+		if (is_missing)
+			sim_pause(0, 3 * TOPIC_GRACE_NS);
+		CU_ASSERT_FATAL(weft__topic_publisher_open(SESSION(1), "reply", &stream) == 0);
+		CU_ASSERT(weft__topic_publish(SESSION(1), stream, "x", 1, NULL) == 0);
+		sim_start(1);
+		run_for(2 * TOPIC_GRACE_NS);
+		CU_ASSERT_EQUAL(replies, !is_missing);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(stream), is_missing);
+		weft__topic_unsubscribe(SESSION(2), &other);
+		close_cluster();
+	}
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -238,6 +332,10 @@ int main(int argc, char **argv)
 		SUITE_CASE(a_host_that_came_during_a_recovery_is_missed_after_the_next_restart),
 		SUITE_CASE(the_recovery_of_one_host_does_not_lower_the_count_for_another),
 		SUITE_CASE(an_earlier_change_of_hosts_does_not_make_an_end_a_loss),
+		SUITE_CASE(a_new_subscriber_does_not_stand_in_for_an_unreachable_one),
+		SUITE_CASE(nor_does_it_make_the_loss_of_an_unrelated_host_a_failure),
+		SUITE_CASE(nor_does_it_stand_in_for_a_stopped_one_on_its_host),
+		SUITE_CASE(a_publisher_that_opens_in_the_outage_misses_a_host_although_another_answers),
 	};
 
 	return suite_main("recovery of a bridge", cases, SUITE_COUNT(cases), argc, argv);

@@ -1,0 +1,106 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "topic/session_set.h"
+
+static const uint32_t *ids_of(const struct topic_session_set *set)
+{
+	return set->ids ?: &set->sum;
+}
+
+static bool has_blocking_subscriber(const struct topic_stream *stream)
+{
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_subscription *subscription = TOPIC_READER(at)->subscription;
+
+		if (subscription && !subscription->depth && !subscription->is_required && !subscription->recording &&
+		    !subscription->copies)
+			return true;
+	}
+	return false;
+}
+
+/* The same readers count in weft__topic_stream_subscribers. */
+static bool is_listed(const struct topic_reader *reader)
+{
+	return !reader->is_closing && !topic_is_gone(reader->peer);
+}
+
+uint32_t weft__topic_session_set_sum(const struct topic_core *core, const struct topic_stream *stream)
+{
+	uint32_t sum = 0;
+
+	if (!core->is_bridge)
+		return topic_is_bridge(stream->upstream) && has_blocking_subscriber(stream) ? (uint32_t)core->session_id
+											    : 0;
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		sum += is_listed(TOPIC_READER(at)) ? TOPIC_READER(at)->sessions.sum : 0;
+	return sum;
+}
+
+void weft__topic_session_set_encode(const struct topic_core *core, const struct topic_stream *stream,
+				    struct weft__encoder *out)
+{
+	size_t count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers)
+		count += is_listed(TOPIC_READER(at)) ? TOPIC_READER(at)->sessions.count : 0;
+	if (!core->is_bridge || count > TOPIC_SESSION_IDS_MAX) {
+		weft__encode_uint(out, 1, 2);
+		weft__encode_uint(out, weft__topic_session_set_sum(core, stream), 4);
+		return;
+	}
+	weft__encode_uint(out, count, 2);
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_session_set *set = &TOPIC_READER(at)->sessions;
+
+		for (unsigned int i = 0; is_listed(TOPIC_READER(at)) && i < set->count; i++)
+			weft__encode_uint(out, ids_of(set)[i], 4);
+	}
+}
+
+/* Appends the set's other ids, and returns the new count. Each search starts behind the last match, since the order seldom changes. */
+static unsigned int merge(const struct topic_session_set *set, uint32_t *ids, unsigned int count)
+{
+	unsigned int at = 0, total = count;
+
+	for (unsigned int i = 0; i < set->count; i++) {
+		unsigned int left = count;
+
+		while (left && ids[at++ % count] != ids_of(set)[i])
+			left--;
+		if (!left)
+			ids[total++] = ids_of(set)[i];
+	}
+	return total;
+}
+
+/* Allocates only when the number changes. Without memory, the sum stands for the list. */
+static void store(struct topic_session_set *set, const uint32_t *ids, unsigned int count)
+{
+	if (count != set->count) {
+		free(set->ids);
+		set->ids = count > 1 && count <= TOPIC_SESSION_IDS_MAX ? malloc(count * sizeof *ids) : NULL;
+	}
+	set->count = (uint16_t)(set->ids ? count : count != 0);
+	set->sum = 0;
+	for (unsigned int i = 0; i < count; i++)
+		set->sum += ids[i];
+	if (set->ids)
+		memcpy(set->ids, ids, count * sizeof *ids);
+}
+
+void weft__topic_session_set_receive(struct topic_reader *reader, struct weft__decoder *in, bool is_final)
+{
+	uint32_t ids[2 * TOPIC_SESSION_IDS_MAX];
+	bool has_list =
+		in->left_bytes; /* a bridge of version 0.4.0 or older sends none, so only its count can be compared */
+	unsigned int count = has_list ? (unsigned int)topic_min(weft__decode_uint(in, 2), TOPIC_SESSION_IDS_MAX) : 0,
+		     total;
+
+	for (unsigned int i = 0; i < count; i++)
+		ids[i] = (uint32_t)weft__decode_uint(in, 4);
+	if (in->failed)
+		count = 0;
+	total = is_final || !has_list ? count : merge(&reader->sessions, ids, count);
+	reader->sessions.has_missing = total > count;
+	store(&reader->sessions, ids, total);
+}
