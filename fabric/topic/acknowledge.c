@@ -2,9 +2,9 @@
 /*
  * Acknowledgements: what the receiving side of a hop tells its upstream and when, and what that does with them.
  */
+#include "topic/id_set.h"
 #include "topic/required.h"
 #include "topic/restart.h"
-#include "topic/session_set.h"
 #include "topic/uncounted.h"
 
 #include <weft/hash.h>
@@ -157,7 +157,7 @@ static int send_ack(struct topic_core *core, const struct topic_stream *stream, 
 	if (stream->was_required)
 		encode_required(stream, !has_list, &out);
 	if (has_list)
-		weft__topic_session_set_encode(core, stream, &out);
+		weft__topic_sessions_encode(core, stream, &out);
 	return route.peer->transport->send(&route, out.buffer, out.len_bytes);
 }
 
@@ -182,7 +182,7 @@ void weft__topic_acknowledge(struct topic_core *core, struct topic_stream *strea
 		.owed = owed_of(core, stream),
 		.refusal = weft__topic_stream_is_refused(stream) ? TOPIC_ACK_REFUSED : 0,
 		.subscribers = weft__topic_stream_subscribers(stream),
-		.sessions_sum = weft__topic_session_set_sum(core, stream),
+		.sessions_sum = weft__topic_sessions_sum(core, stream),
 		.depth = depth_of(stream),
 		.blocker_hash = blocker.pid + (*blocker.host ? weft_hash_string(blocker.host) : 0),
 		.receipts_hash = weft__topic_receipts_hash(stream),
@@ -244,7 +244,7 @@ static void count_subscribers(struct topic_core *core, struct topic_reader *read
 	reader->subscribers = subscribers;
 	if (is_final || subscribers > reader->counted)
 		reader->counted = subscribers;
-	weft__topic_session_set_receive(reader, sessions, is_final);
+	weft__topic_id_set_receive(&reader->sessions, sessions, is_final);
 	if (was_lacking && !topic_lacks_counted(reader) && reader->needs_count && topic_is_recovering(reader->peer))
 		topic_request(core, reader->peer, TOPIC_DUE_QUERY); /* the next status can end the recovery */
 }

@@ -4,6 +4,7 @@
  * list, which also repairs a loss.
  */
 #include "topic/barrier.h"
+#include "topic/id_set.h"
 #include "topic/loss.h"
 
 #include <weft/hash.h>
@@ -353,6 +354,8 @@ static bool send_status(struct topic_core *core, struct topic_peer *peer, const 
 		weft__topic_recordings_encode(core, &out);
 	if (!core->is_bridge)
 		weft__encode_uint(&out, core->syncs.topics, 8);
+	else if (!is_host)
+		weft__topic_hosts_encode(core, digest, &out);
 	weft__topic_outage_encode(core, peer, &out);
 	if (peer->transport->send_control(peer, out.buffer, out.len_bytes) < 0)
 		return false;

@@ -5,12 +5,13 @@
  *
  * A bridge that has restarted knows nothing, so it would acknowledge messages for subscribers that it has not found yet. It
  * recovers: it inherits its predecessor's interest, and its acknowledgements of a stream count only once it has the
- * subscribers from before (session_set.h), or says that it has found all that there are.
+ * subscribers from before (id_set.h), or says that it has found all that there are.
  *
  * A bridge that is stopped or hangs keeps its socket open, so a session that waits for it probes it. One that does not answer is
  * silent: away, but its streams to us stay attached, because it would not know that it has to offer them again.
  */
 #include "topic/barrier.h"
+#include "topic/id_set.h"
 #include "topic/loss.h"
 #include "topic/required.h"
 #include "topic/restart.h"
@@ -73,6 +74,7 @@ void weft__topic_peer_remove(struct topic_core *core, struct topic_peer *peer)
 	core->is_interest_due |= peer->zone == TOPIC_ZONE_HOSTS;
 	weft__topic_interests_clear(core, peer);
 	weft__topic_closes_free(core, peer);
+	free(peer->status.hosts.ids);
 	weft__topic_group_leave(peer->group);
 	*peer = (struct topic_peer){.transport = peer->transport, .zone = peer->zone, .member = peer->member};
 }
@@ -274,7 +276,7 @@ static void end_recovery(struct topic_core *core, struct topic_peer *peer, bool 
 		if (!reader || !(reader->awaited || reader->is_required))
 			continue;
 		/* The status may have overtaken an acknowledgement of the end, which must not clear the loss. */
-		if (!needs_seek && reader->awaited && topic_lacks_counted(reader) &&
+		if (!needs_seek && reader->awaited && (topic_lacks_counted(reader) || topic_may_lack_host(reader)) &&
 		    (!is_complete || (topic_is_bridge(peer) && reader->stream->end)))
 			reader->stream->owed = topic_max(reader->stream->owed, weft__topic_reader_owed(reader));
 		if (!needs_seek)
@@ -338,6 +340,9 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 	peer->status.digest = digest;
 	if (topic_is_bridge(peer) && !core->is_bridge) {
 		peer->liveness.grace_ns = grace_ns;
+		if (flags & TOPIC_STATUS_RECORDINGS && !has_recordings)
+			weft__topic_recordings_skip(in);
+		weft__topic_id_set_receive(&peer->status.hosts, in, !topic_is_recovering(peer));
 		weft__topic_confirmation_on_status(core, peer);
 		weft__topic_confirmation_update(core, has_recordings &&
 							      !(flags & (TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE)));
@@ -363,8 +368,7 @@ uint64_t weft__topic_interested_hosts(const struct topic_core *core, bool *are_c
 	WEFT_LIST_FOR_EACH(at, &core->peers) {
 		const struct topic_peer *peer = TOPIC_PEER(at);
 
-		if (!peer->member || topic_is_gone(peer) ||
-		    (peer->interest.version <= 1 && weft_list_empty(&peer->interests)))
+		if (!topic_is_in_digest(peer))
 			continue;
 		sum += weft_hash_string(peer->member);
 		*are_complete &= !peer->status.flags || (topic_says(peer, TOPIC_STATUS_COMPLETE) &&
@@ -375,12 +379,8 @@ uint64_t weft__topic_interested_hosts(const struct topic_core *core, bool *are_c
 
 static void expire_reader(struct topic_core *core, struct topic_reader *reader)
 {
-	const struct topic_peer_status *status = &reader->peer->status;
-	/* Without a final count, a missing host may have blocking subscribers that the reader has never heard of. */
-	bool may_lack_host = reader->is_blocking && topic_is_bridge(reader->peer) && status->recovered_digest &&
-			     status->digest != status->recovered_digest;
 	bool may_have_all = reader->awaited == TOPIC_AWAITED_UNKNOWN && reader->subscribers &&
-			    !topic_lacks_counted(reader) && !may_lack_host;
+			    !topic_lacks_counted(reader) && !(reader->is_blocking && topic_may_lack_host(reader));
 
 	if ((may_have_all || topic_awaits_seek(reader)) && !topic_is_away(reader->peer))
 		weft__topic_reader_release(core, reader);

@@ -47,6 +47,7 @@ struct topic_peer_status {
 	uint64_t digest_changed_ns;   /* of recovered_digest; 0: it is the first */
 	uint64_t startup_deadline_ns; /* until when publishers should wait for a bridge that is starting */
 	uint64_t unused_topics;       /* the complement of a session's filter (sync.h); 0 if it sends none */
+	struct topic_id_set hosts;    /* of a bridge: those of the digest */
 	bool had_rules;               /* before its last restart */
 };
 
@@ -215,6 +216,13 @@ static inline bool topic_is_gone(const struct topic_peer *peer)
 	return peer && peer->state.contact >= TOPIC_SILENT_GONE;
 }
 
+/* See weft__topic_interested_hosts. */
+static inline bool topic_is_in_digest(const struct topic_peer *peer)
+{
+	return peer->member && !topic_is_gone(peer) &&
+	       (peer->interest.version > 1 || !weft_list_empty(&peer->interests));
+}
+
 static inline bool topic_is_recovering(const struct topic_peer *peer)
 {
 	return peer->state.recovery != TOPIC_RECOVERED;
@@ -247,6 +255,15 @@ static inline bool topic_can_complete(const struct topic_peer *peer)
 static inline bool topic_lacks_counted(const struct topic_reader *reader)
 {
 	return reader->subscribers < reader->counted || reader->sessions.has_missing;
+}
+
+/* Whether it has no final count, and its bridge lacks a host, which may have subscribers that the reader has never heard of. */
+static inline bool topic_may_lack_host(const struct topic_reader *reader)
+{
+	const struct topic_peer_status *status = &reader->peer->status;
+
+	return reader->awaited == TOPIC_AWAITED_UNKNOWN && status->hosts.has_missing &&
+	       status->digest != status->recovered_digest;
 }
 
 /* Whether its bridge stays in recovery although the digest of hosts matches. */

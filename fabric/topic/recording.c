@@ -397,6 +397,11 @@ bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decode
 	return list && adopt(core, list) == 0;
 }
 
+void weft__topic_recordings_skip(struct weft__decoder *in)
+{
+	free(decode_list(in, TOPIC_FROM_WEFTD));
+}
+
 bool weft__topic_recordings_cover(struct weft__decoder *in, const char *topic)
 {
 	struct topic_recordings *list = decode_list(in, TOPIC_FROM_FILE);

@@ -47,6 +47,7 @@ void weft__topic_recordings_encode(const struct topic_core *core, struct weft__e
 /* False: it is malformed, or memory is short. */
 bool weft__topic_recordings_receive(struct topic_core *core, struct weft__decoder *in,
 				    enum topic_recordings_source source);
+void weft__topic_recordings_skip(struct weft__decoder *in);
 /* Whether an encoded list has a recording for the topic. */
 bool weft__topic_recordings_cover(struct weft__decoder *in, const char *topic);
 /* Empties a list that came from the file. */

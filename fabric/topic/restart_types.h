@@ -30,12 +30,12 @@ struct topic_uncounted {
 	uint32_t version; /* changes when one is added, or a counted one ends. 0: the publisher has confirmed it */
 };
 
-/* session_set.h: the sessions with blocking subscribers behind a reader. */
-struct topic_session_set {
+/* id_set.h: the sessions with blocking subscribers behind a reader, or the hosts behind a bridge. */
+struct topic_id_set {
 	uint32_t *ids; /* NULL: the sum is the only id, if there is one */
 	uint32_t sum;
 	uint16_t count;
-	bool has_missing; /* the peer has restarted, or its last acknowledgement lacked one of them */
+	bool has_missing; /* the peer has restarted, or its last list lacked one of them */
 };
 
 #endif

@@ -253,7 +253,7 @@ struct topic_reader {
 	uint64_t required_end, passed;   /* of the peer's stream; and the highest acked that no tree has carried */
 	struct topic_receipts *receipts; /* of the peer's last acknowledgement; may be NULL */
 	struct topic_restarts restarts;
-	struct topic_session_set sessions;
+	struct topic_id_set sessions;
 	struct topic_uncounted uncounted; /* of required_count */
 	uint64_t recount_from; /* acked at its peer's restart, until the required subscribers are found again; else 0 */
 	struct topic_reader_tree tree;

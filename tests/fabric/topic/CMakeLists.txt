@@ -52,5 +52,5 @@ weft_unit_test(recount_ut fabric SOURCES cluster_sim.c request_sim.c LABELS sequ
 target_include_directories(recount_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
 weft_unit_test(bridge_restart_ut fabric SOURCES cluster_sim.c request_sim.c LABELS sequential)
 target_include_directories(bridge_restart_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
-weft_unit_test(session_set_ut fabric LABELS sequential)
-target_include_directories(session_set_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")
+weft_unit_test(id_set_ut fabric LABELS sequential)
+target_include_directories(id_set_ut PRIVATE "${PROJECT_SOURCE_DIR}/fabric")

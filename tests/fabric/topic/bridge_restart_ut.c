@@ -297,25 +297,33 @@ static void nor_does_it_stand_in_for_a_stopped_one_on_its_host(void)
 	}
 }
 
+/* The hosts differ after the restart also if none is missing, because host 3 comes back then. */
 static void a_publisher_that_opens_in_the_outage_misses_a_host_although_another_answers(void)
 {
 	for (unsigned int is_missing = 0; is_missing < 2; is_missing++) {
 		struct topic_subscription other = {.pattern = "reply", .depth = 8};
 		struct topic_stream *stream;
 
-		open_cluster(3, 0);
+		open_cluster(4, 0);
 		subscribe();
 		CU_ASSERT_FATAL(weft__topic_subscribe(SESSION(2), &other));
-		run_for(SETTLE_NS);
+		sim_kill(3);
+		run_for(3 * TOPIC_GRACE_NS);
 		sim_kill(1);
 		if (is_missing)
-			sim_pause(0, 3 * TOPIC_GRACE_NS);
+			sim_kill(0);
 		CU_ASSERT_FATAL(weft__topic_publisher_open(SESSION(1), "reply", &stream) == 0);
 		CU_ASSERT(weft__topic_publish(SESSION(1), stream, "x", 1, NULL) == 0);
+		sim_start(3);
+		run_for(SETTLE_NS / 2);
 		sim_start(1);
 		run_for(2 * TOPIC_GRACE_NS);
 		CU_ASSERT_EQUAL(replies, !is_missing);
 		CU_ASSERT_EQUAL(weft__topic_stream_owed(stream), is_missing);
+		run_for(TOPIC_SLOW_RECOVERY_NS);
+		CU_ASSERT_EQUAL(weft__topic_stream_owed(stream), is_missing);
+		if (is_missing)
+			sim_start(0);
 		weft__topic_unsubscribe(SESSION(2), &other);
 		close_cluster();
 	}

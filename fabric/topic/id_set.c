@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "topic/session_set.h"
+#include "topic/id_set.h"
 
-static const uint32_t *ids_of(const struct topic_session_set *set)
+#include <weft/hash.h>
+
+static const uint32_t *ids_of(const struct topic_id_set *set)
 {
 	return set->ids ?: &set->sum;
 }
@@ -24,7 +26,7 @@ static bool is_listed(const struct topic_reader *reader)
 	return !reader->is_closing && !topic_is_gone(reader->peer);
 }
 
-uint32_t weft__topic_session_set_sum(const struct topic_core *core, const struct topic_stream *stream)
+uint32_t weft__topic_sessions_sum(const struct topic_core *core, const struct topic_stream *stream)
 {
 	uint32_t sum = 0;
 
@@ -36,37 +38,54 @@ uint32_t weft__topic_session_set_sum(const struct topic_core *core, const struct
 	return sum;
 }
 
-void weft__topic_session_set_encode(const struct topic_core *core, const struct topic_stream *stream,
-				    struct weft__encoder *out)
+void weft__topic_sessions_encode(const struct topic_core *core, const struct topic_stream *stream,
+				 struct weft__encoder *out)
 {
 	size_t count = 0;
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
 		count += is_listed(TOPIC_READER(at)) ? TOPIC_READER(at)->sessions.count : 0;
-	if (!core->is_bridge || count > TOPIC_SESSION_IDS_MAX) {
+	if (!core->is_bridge || count > TOPIC_IDS_MAX) {
 		weft__encode_uint(out, 1, 2);
-		weft__encode_uint(out, weft__topic_session_set_sum(core, stream), 4);
+		weft__encode_uint(out, weft__topic_sessions_sum(core, stream), 4);
 		return;
 	}
 	weft__encode_uint(out, count, 2);
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
-		const struct topic_session_set *set = &TOPIC_READER(at)->sessions;
+		const struct topic_id_set *set = &TOPIC_READER(at)->sessions;
 
 		for (unsigned int i = 0; is_listed(TOPIC_READER(at)) && i < set->count; i++)
 			weft__encode_uint(out, ids_of(set)[i], 4);
 	}
 }
 
-/* Appends the set's other ids, and returns the new count. Each search starts behind the last match, since the order seldom changes. */
-static unsigned int merge(const struct topic_session_set *set, uint32_t *ids, unsigned int count)
+void weft__topic_hosts_encode(const struct topic_core *core, uint64_t digest, struct weft__encoder *out)
+{
+	size_t count = 0;
+
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		count += topic_is_in_digest(TOPIC_PEER(at));
+	if (count > TOPIC_IDS_MAX) {
+		weft__encode_uint(out, 1, 2);
+		weft__encode_uint(out, (uint32_t)digest, 4);
+		return;
+	}
+	weft__encode_uint(out, count, 2);
+	WEFT_LIST_FOR_EACH(at, &core->peers)
+		if (topic_is_in_digest(TOPIC_PEER(at)))
+			weft__encode_uint(out, (uint32_t)weft_hash_string(TOPIC_PEER(at)->member), 4);
+}
+
+/* Appends the set's other ids, and returns the new count. Each search starts at the last match, since the order seldom changes. */
+static unsigned int merge(const struct topic_id_set *set, uint32_t *ids, unsigned int count)
 {
 	unsigned int at = 0, total = count;
 
 	for (unsigned int i = 0; i < set->count; i++) {
 		unsigned int left = count;
 
-		while (left && ids[at++ % count] != ids_of(set)[i])
-			left--;
+		for (; left && ids[at] != ids_of(set)[i]; left--)
+			at = at + 1 < count ? at + 1 : 0;
 		if (!left)
 			ids[total++] = ids_of(set)[i];
 	}
@@ -74,11 +93,11 @@ static unsigned int merge(const struct topic_session_set *set, uint32_t *ids, un
 }
 
 /* Allocates only when the number changes. Without memory, the sum stands for the list. */
-static void store(struct topic_session_set *set, const uint32_t *ids, unsigned int count)
+static void store(struct topic_id_set *set, const uint32_t *ids, unsigned int count)
 {
 	if (count != set->count) {
 		free(set->ids);
-		set->ids = count > 1 && count <= TOPIC_SESSION_IDS_MAX ? malloc(count * sizeof *ids) : NULL;
+		set->ids = count > 1 && count <= TOPIC_IDS_MAX ? malloc(count * sizeof *ids) : NULL;
 	}
 	set->count = (uint16_t)(set->ids ? count : count != 0);
 	set->sum = 0;
@@ -88,19 +107,18 @@ static void store(struct topic_session_set *set, const uint32_t *ids, unsigned i
 		memcpy(set->ids, ids, count * sizeof *ids);
 }
 
-void weft__topic_session_set_receive(struct topic_reader *reader, struct weft__decoder *in, bool is_final)
+void weft__topic_id_set_receive(struct topic_id_set *set, struct weft__decoder *in, bool is_final)
 {
-	uint32_t ids[2 * TOPIC_SESSION_IDS_MAX];
+	uint32_t ids[2 * TOPIC_IDS_MAX];
 	bool has_list =
 		in->left_bytes; /* a bridge of version 0.4.0 or older sends none, so only its count can be compared */
-	unsigned int count = has_list ? (unsigned int)topic_min(weft__decode_uint(in, 2), TOPIC_SESSION_IDS_MAX) : 0,
-		     total;
+	unsigned int count = has_list ? (unsigned int)topic_min(weft__decode_uint(in, 2), TOPIC_IDS_MAX) : 0, total;
 
 	for (unsigned int i = 0; i < count; i++)
 		ids[i] = (uint32_t)weft__decode_uint(in, 4);
 	if (in->failed)
 		count = 0;
-	total = is_final || !has_list ? count : merge(&reader->sessions, ids, count);
-	reader->sessions.has_missing = total > count;
-	store(&reader->sessions, ids, total);
+	total = is_final || !has_list ? count : merge(set, ids, count);
+	set->has_missing = total > count;
+	store(set, ids, total);
 }
