@@ -396,6 +396,8 @@ static void expire(struct topic_core *core, struct topic_peer *peer)
 	peer->liveness.deadline_ns = WEFT_NEVER;
 	if (topic_is_timed_out(peer)) {
 		end_recovery(core, peer, false);
+		if (topic_is_bridge(peer)) /* its status replaces the hosts that the next recovery has to find */
+			topic_request(core, peer, TOPIC_DUE_QUERY);
 		return;
 	}
 	WEFT_LIST_FOR_EACH(at, &core->streams) {

@@ -329,6 +329,27 @@ static void a_publisher_that_opens_in_the_outage_misses_a_host_although_another_
 	}
 }
 
+static void a_host_that_an_earlier_recovery_gave_up_is_not_missed_again(void)
+{
+	struct topic_stream *stream;
+
+	open_cluster(3, 0);
+	subscribe();
+	run_for(SETTLE_NS);
+	sim_kill(1);
+	sim_kill(2);
+	sim_start(1);
+	run_for(2 * TOPIC_GRACE_NS + TOPIC_SLOW_RECOVERY_NS);
+	sim_kill(1);
+	CU_ASSERT_FATAL(weft__topic_publisher_open(SESSION(1), "reply", &stream) == 0);
+	CU_ASSERT(weft__topic_publish(SESSION(1), stream, "x", 1, NULL) == 0);
+	sim_start(1);
+	run_for(2 * TOPIC_GRACE_NS);
+	CU_ASSERT(replies == 1 && !weft__topic_stream_owed(stream));
+	sim_start(2);
+	close_cluster();
+}
+
 int main(int argc, char **argv)
 {
 	static const struct suite_case cases[] = {
@@ -344,6 +365,7 @@ int main(int argc, char **argv)
 		SUITE_CASE(nor_does_it_make_the_loss_of_an_unrelated_host_a_failure),
 		SUITE_CASE(nor_does_it_stand_in_for_a_stopped_one_on_its_host),
 		SUITE_CASE(a_publisher_that_opens_in_the_outage_misses_a_host_although_another_answers),
+		SUITE_CASE(a_host_that_an_earlier_recovery_gave_up_is_not_missed_again),
 	};
 
 	return suite_main("recovery of a bridge", cases, SUITE_COUNT(cases), argc, argv);
