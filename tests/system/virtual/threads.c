@@ -17,6 +17,7 @@
 
 #define RING_BYTES (16u << 20)
 #define DEFAULT_CORES 4
+#define TEXT_BYTES 96
 
 struct record {
 	struct perf_event_header header;
@@ -66,19 +67,33 @@ static bool next_record(struct record *out)
 	return true;
 }
 
-/* Whether it is runnable, or waits for a disk or a lock of the kernel. */
-static bool is_active(int tid)
+static const char *read_thread_file(int tid, const char *name, char text[static TEXT_BYTES])
 {
-	char path[64], text[96] = "";
-	const char *name_end;
+	char path[64];
+	ssize_t len;
 	int fd;
 
-	snprintf(path, sizeof path, "/proc/%d/task/%d/stat", tid, tid);
+	snprintf(path, sizeof path, "/proc/%d/task/%d/%s", tid, tid, name);
 	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
-		return false;
-	name_end = read(fd, text, sizeof text - 1) > 0 ? strrchr(text, ')') : NULL;
+		return "";
+	len = read(fd, text, TEXT_BYTES - 1);
 	close(fd);
+	text[MAX(len, 0)] = '\0';
+	return text;
+}
+
+/*
+ * Whether it is runnable, or waits for a disk or a lock of the kernel. A read of /sys/class/net sleeps interruptibly for the RTNL
+ * lock, which programs outside the run can hold.
+ */
+static bool is_active(int tid)
+{
+	char text[TEXT_BYTES];
+	const char *name_end = strrchr(read_thread_file(tid, "stat", text), ')');
+
+	if (name_end && name_end[2] == 'S')
+		return strstr(read_thread_file(tid, "wchan", text), "rtnl") != NULL;
 	return name_end && (name_end[2] == 'R' || name_end[2] == 'D');
 }
 
