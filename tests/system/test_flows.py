@@ -3,6 +3,7 @@
 import json
 import random
 import subprocess
+import time
 
 import pytest
 
@@ -11,6 +12,7 @@ from harness import BUILD
 from topic_helpers import numbers
 
 LINKS = 4
+REFRESH_S = 0.1  # without an answer, until a path may get another port
 # The low half of a packet's path ID is 16 bytes behind the start of its UDP header.
 COUNT_FLOWS = """table bridge flows {{
     set seen {{ typeof @th,128,32 . udp sport; flags dynamic; }}
@@ -42,28 +44,31 @@ def share(network, allowed="udp dport 7000", listen="{}", is_encrypted=True):
 
 
 def transfer(network, sender, receiver):
-    """Sends a file on each link. Returns the source ports of each path's long packets, and the senders' logs."""
+    """Sends a file on each link. Returns the source ports of each path's long packets, logs and the longest time."""
     network.switch.run("nft", "-f", "-", input=COUNT_FLOWS.format(sender=sender.name))
-    data, logs = random.Random(1).randbytes(300_000), ""
+    data, logs, longest_s = random.Random(1).randbytes(300_000), "", 0
     for link in range(LINKS):
         copy = network.directory / f"copy{link}"
         with copy.open("wb") as sink:
             receiving = receiver.start("weft", "recv", "--listen", "member:", f"inbox{link}", stdout=sink)
+        receiving.expect("listens")
+        began_s = time.monotonic()
         logs += sender.run("weft", "send", "--wait", "--to", f"member:{receiver.address}:7000", f"inbox{link}",
                            input=data, text=False, env={"WEFT_LOG": "info"}).stderr.decode()
+        longest_s = max(longest_s, time.monotonic() - began_s)
         assert receiving.wait() == 0 and copy.read_bytes() == data
     listed = json.loads(network.switch.run("nft", "-j", "list", "set", "bridge", "flows", "seen").stdout)
     ports = {}
     for element in listed["nftables"][-1]["set"]["elem"]:
         path, port = element["concat"]
         ports.setdefault(path, []).append(port)
-    return list(ports.values()), logs
+    return list(ports.values()), logs, longest_s
 
 
-def assert_spread(ports, logs):
+def assert_spread(ports, logs, longest_s):
     assert len(ports) == LINKS and "only from the shared port" not in logs
     assert len({tuple(of_path) for of_path in ports}) == LINKS
-    assert all(len(of_path) == 1 and of_path != [7000] for of_path in ports)
+    assert all(len(of_path) <= 1 + longest_s // REFRESH_S and 7000 not in of_path for of_path in ports), ports
 
 
 @pytest.mark.parametrize("listen", ["{}", ""], ids=["one address", "all addresses"])
@@ -72,12 +77,12 @@ def test_each_link_keeps_a_port_of_its_own_behind_a_stateful_firewall(listen, ne
 
 
 def test_unencrypted_links_open_no_further_socket(network):
-    ports, _ = transfer(network, *share(network, is_encrypted=False))
+    ports, *_ = transfer(network, *share(network, is_encrypted=False))
     assert ports == [[7000]] * LINKS
 
 
 def test_links_fall_back_if_the_firewall_demands_the_shared_port_as_source(network):
-    ports, logs = transfer(network, *share(network, "udp sport 7000 udp dport 7000"))
+    ports, logs, _ = transfer(network, *share(network, "udp sport 7000 udp dport 7000"))
     assert all(7000 in of_path for of_path in ports)
     assert logs.count("only from the shared port") == LINKS
 
