@@ -61,7 +61,8 @@ def test_traffic_moves_to_the_fast_nic_and_survives_its_loss(network: Network, p
     fetch(first, second)
     await_caller(0)
     await_status(second, "between 10.77.0.1 and 10.77.0.2 uses a slower network")
-    assert "no packets pass" in finding(first, "data-network")
+    # The status also shows the second host's report, whereas the doctor reads only its own host's.
+    eventually(lambda: "no packets pass" in finding(first, "data-network"), "the doctor's finding")
     second.run("nft", "flush ruleset")
     await_caller(1)
 
