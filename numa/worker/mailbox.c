@@ -44,7 +44,10 @@ static uint32_t look_at_sleeper(struct weft_worker *worker)
 	return atomic_fetch_or_explicit(&worker->sleeping, 0, memory_order_seq_cst);
 }
 
-/* The mailbox is full: that of a frugal worker, to which only its owner posts, may be exchanged for one of twice the size. */
+/*
+ * The mailbox is full: that of a frugal worker, to which only its owner posts messages, may be exchanged for one of twice the
+ * size. The lock excludes the threads that post work items.
+ */
 static __attribute__((noinline, cold)) bool push_into_larger(struct weft_worker *worker,
 							     const struct weft_message *message)
 {
@@ -54,12 +57,15 @@ static __attribute__((noinline, cold)) bool push_into_larger(struct weft_worker 
 
 	if (slot_count >= worker->mailbox_slots || weft_mpsc_open(2 * slot_count, sizeof older, &larger) < 0)
 		return false;
+	pthread_mutex_lock(&worker->work.lock);
 	worker->work.mailbox_base += worker->mailbox->head;
 	while (weft_mpsc_pop(worker->mailbox, &older))
 		(void)weft_mpsc_push(larger, &older);
 	weft_mpsc_close(&worker->mailbox);
 	worker->mailbox = larger;
-	return weft_mpsc_push(larger, message);
+	(void)weft_mpsc_push(larger, message);
+	pthread_mutex_unlock(&worker->work.lock);
+	return true;
 }
 
 bool weft__mailbox_post(struct weft_worker *worker, const struct weft_message *message)

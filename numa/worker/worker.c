@@ -66,6 +66,7 @@ static void init(struct weft_worker *worker, const struct weft_worker_opts *opts
 	worker->is_virtual = weft_clock_is_virtual(opts->clock);
 	worker->backstop_ns = opts->backstop_ns;
 	worker->mailbox_slots = opts->mailbox_slots;
+	worker->is_frugal = opts->frugal;
 	worker->now_ns = weft_clock_now(worker->clock);
 	weft_list_init(&worker->pollers);
 	weft_list_init(&worker->sampling.samplers);

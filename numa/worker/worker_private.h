@@ -131,6 +131,7 @@ struct weft_worker {
 	char name[WEFT__NAME_BYTES];
 	void *user;
 	bool membarrier, fenced; /* fenced: for life */
+	bool is_frugal;
 	struct weft__fencing fencing;
 	unsigned int mailbox_slots; /* that it may have; only a frugal one has fewer */
 	struct weft__counters counters;
