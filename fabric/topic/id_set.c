@@ -20,10 +20,24 @@ static bool has_blocking_subscriber(const struct topic_stream *stream)
 	return false;
 }
 
-/* The same readers count in weft__topic_stream_subscribers. */
-static bool is_listed(const struct topic_reader *reader)
+/* A session of version 0.3.0 or 0.4.0 has an id but sends no list, so its interest has to show whether it blocks. */
+static bool is_unlisted_session(const struct topic_reader *reader)
 {
-	return !reader->is_closing && !topic_is_gone(reader->peer);
+	const struct topic_peer *peer = reader->peer;
+
+	return peer && topic_is_session(peer) && !topic_is_old_session(peer) && !peer->status.has_filter &&
+	       reader->subscribers && (reader->is_blocking || reader->is_overrun) && !reader->is_required &&
+	       !(reader->receipts && reader->receipts->count);
+}
+
+/* What a bridge lists for the reader. The same readers count in weft__topic_stream_subscribers. */
+static struct topic_id_set sessions_of(const struct topic_reader *reader)
+{
+	if (reader->is_closing || topic_is_gone(reader->peer))
+		return (struct topic_id_set){0};
+	if (is_unlisted_session(reader))
+		return (struct topic_id_set){.sum = (uint32_t)reader->peer->status.digest, .count = 1};
+	return reader->sessions;
 }
 
 uint32_t weft__topic_sessions_sum(const struct topic_core *core, const struct topic_stream *stream)
@@ -34,7 +48,7 @@ uint32_t weft__topic_sessions_sum(const struct topic_core *core, const struct to
 		return topic_is_bridge(stream->upstream) && has_blocking_subscriber(stream) ? (uint32_t)core->session_id
 											    : 0;
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		sum += is_listed(TOPIC_READER(at)) ? TOPIC_READER(at)->sessions.sum : 0;
+		sum += sessions_of(TOPIC_READER(at)).sum;
 	return sum;
 }
 
@@ -44,7 +58,7 @@ void weft__topic_sessions_encode(const struct topic_core *core, const struct top
 	size_t count = 0;
 
 	WEFT_LIST_FOR_EACH(at, &stream->readers)
-		count += is_listed(TOPIC_READER(at)) ? TOPIC_READER(at)->sessions.count : 0;
+		count += sessions_of(TOPIC_READER(at)).count;
 	if (!core->is_bridge || count > TOPIC_IDS_MAX) {
 		weft__encode_uint(out, 1, 2);
 		weft__encode_uint(out, weft__topic_sessions_sum(core, stream), 4);
@@ -52,10 +66,10 @@ void weft__topic_sessions_encode(const struct topic_core *core, const struct top
 	}
 	weft__encode_uint(out, count, 2);
 	WEFT_LIST_FOR_EACH(at, &stream->readers) {
-		const struct topic_id_set *set = &TOPIC_READER(at)->sessions;
+		const struct topic_id_set set = sessions_of(TOPIC_READER(at));
 
-		for (unsigned int i = 0; is_listed(TOPIC_READER(at)) && i < set->count; i++)
-			weft__encode_uint(out, ids_of(set)[i], 4);
+		for (unsigned int i = 0; i < set.count; i++)
+			weft__encode_uint(out, ids_of(&set)[i], 4);
 	}
 }
 

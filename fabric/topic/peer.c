@@ -347,7 +347,8 @@ bool weft__topic_status_receive(struct topic_core *core, struct topic_peer *peer
 		weft__topic_confirmation_update(core, has_recordings &&
 							      !(flags & (TOPIC_STATUS_STARTING | TOPIC_STATUS_STALE)));
 	}
-	if (topic_is_session(peer) && in->left_bytes >= 8)
+	peer->status.has_filter = topic_is_session(peer) && in->left_bytes >= 8;
+	if (peer->status.has_filter)
 		peer->status.unused_topics = ~weft__decode_uint(in, 8);
 	weft__topic_outage_receive(core, peer, *in);
 	if (flags & TOPIC_STATUS_QUERY)

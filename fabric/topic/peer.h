@@ -48,6 +48,7 @@ struct topic_peer_status {
 	uint64_t startup_deadline_ns; /* until when publishers should wait for a bridge that is starting */
 	uint64_t unused_topics;       /* the complement of a session's filter (sync.h); 0 if it sends none */
 	struct topic_id_set hosts;    /* of a bridge: those of the digest */
+	bool has_filter;              /* as a session after version 0.4.0 does */
 	bool had_rules;               /* before its last restart */
 };
 

@@ -26,6 +26,7 @@ from random_operator import SEED, Operator
 from repair_helpers import weft as administer
 from replay_helpers import drain, join as join_recording, reopen_upgrade
 from topic_helpers import account, numbers, subscribe
+from topic_programs import OPEN_OTHER, OPEN_PUBLISHER, PUBLISH, flushes, program as topic_program
 from traffic import Traffic
 
 pytestmark = pytest.mark.full
@@ -342,6 +343,25 @@ def test_an_upgrade_is_not_taken_for_the_end_of_a_required_subscriber(order, ver
         subscriber.expect(f"t {number}")
     publisher.popen.stdin.close()
     assert publisher.wait() == 0
+
+
+@pytest.mark.parametrize("commit", releases_from("da019cb8"), indirect=True)
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_new_subscriber_does_not_stand_in_for_a_released_one(is_lost, versions, cluster):
+    first, second, third, fourth = cluster.up(4, "--grace", "10s", voters=1)
+    old = third.start(*versions["old"].weft, "sub", "--verbose", "t")
+    old.expect("subscribed to")
+    subscribe(fourth, "unrelated")
+    publisher = topic_program(second, OPEN_PUBLISHER, "publisher.wait_for_subscribers(1)", PUBLISH)
+    assert flushes(publisher)
+    cluster.kill(second)
+    cluster.kill(third if is_lost else fourth)
+    topic_program(first, OPEN_OTHER)
+    publisher.run("publisher.publish(b'second')")
+    cluster.start(second)
+    assert flushes(publisher) != is_lost
+    if not is_lost:
+        old.expect("t second")
 
 
 @pytest.mark.parametrize("commit", ["6cf9dbfc"], indirect=True)
