@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # How every part of weft is compiled, and how a layer is declared.
 
-set(CMAKE_C_STANDARD 17)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS ON)
 set(CMAKE_C_VISIBILITY_PRESET hidden)
@@ -11,6 +11,11 @@ set(CMAKE_UNITY_BUILD OFF) # whatever a parent project says: static names repeat
 add_compile_options(-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wundef
                     -Wvla -Wimplicit-fallthrough -fno-strict-aliasing -fno-common -fno-semantic-interposition)
 add_compile_definitions(_GNU_SOURCE)
+# Otherwise GCC's `= { 0 }` clears only a union's first member, and the other bytes could reach a peer or a file.
+add_compile_options($<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=unions>)
+# Debian's toolchain does this by default, and conda's does not. Without the new tags, the loader prefers a run path to
+# LD_LIBRARY_PATH.
+add_link_options(LINKER:--enable-new-dtags,--as-needed "$<$<NOT:$<BOOL:${WEFT_SANITIZE}>>:LINKER:--build-id>")
 if(WEFT_WERROR)
   add_compile_options(-Werror)
 endif()

@@ -1,6 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 # What is built. As a subproject weft builds its libraries and commands only, and BUILD_TESTING belongs to the parent.
 
+if((CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 16) OR
+   (CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 22))
+  message(FATAL_ERROR "weft needs GCC 16 or Clang 22, but ${CMAKE_C_COMPILER} has version ${CMAKE_C_COMPILER_VERSION}. "
+                      "See docs/operate/platforms.md, and then configure with --fresh.")
+endif()
+
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 

@@ -8,15 +8,26 @@ suggest_conda()
 	echo "    conda env create -f apps/packaging/environment.yml && conda activate weft"
 }
 
+has_compiler()
+{
+	local compiler
+	read -ra compiler <<<"${CC:-$(command -v cc || echo gcc)}"
+	printf '#if __GNUC__ < 16 && __clang_major__ < 22\n#error\n#endif\n' | "${compiler[@]}" -E - >/dev/null 2>&1
+}
+
 require_build_tools()
 {
 	local missing=()
-	command -v "${CC:-cc}" >/dev/null || command -v gcc >/dev/null || missing+=("a C compiler")
+	has_compiler || missing+=("GCC 16 or Clang 22")
 	command -v ninja >/dev/null || command -v make >/dev/null || missing+=("ninja or make")
-	{ echo "cmake version 3.25" && { cmake --version 2>/dev/null || echo; } | sed -n 1p; } | sort -VC || missing+=("CMake 3.25")
+	{ echo "cmake version 4.4" && { cmake --version 2>/dev/null || echo; } | sed -n 1p; } | sort -VC || missing+=("CMake 4.4")
 	pkg-config --atleast-version=2.4 hwloc 2>/dev/null || missing+=("pkg-config and hwloc 2.4")
 	((${#missing[@]})) || return 0
 	printf 'apps/quickstart: nothing can be built without %s\n' "${missing[@]}" >&2
+	if [[ ${missing[*]} == *GCC* || ${missing[*]} == *CMake* ]]; then
+		echo "If your distribution has older versions, this installs GCC 16 and CMake 4.4 with micromamba or conda:"
+		echo "    apps/packaging/install-toolchain ~/toolchain && export PATH=~/toolchain/bin:\$PATH"
+	fi >&2
 	suggest_conda >&2
 	exit 1
 }

@@ -4,10 +4,10 @@ name: weft
 channels:
   - conda-forge
 dependencies:
-  - gcc_linux-64
-  - gxx_linux-64
+  - gcc_linux-64>=16
+  - gxx_linux-64>=16
   - sysroot_linux-64=2.34
-  - cmake>=3.25
+  - cmake>=4.4
   - ninja
   - pkg-config
   - libhwloc>=2.4

@@ -197,7 +197,7 @@ uint32_t weft__frame_write_answer(uint8_t *bytes, const struct frame_end *own, c
 
 uint32_t weft__frame_write_farewell(uint8_t *bytes, const struct frame_end *own)
 {
-	static const uint8_t text[CLOSE_BYTES] = CLOSE_TEXT; /* without its end */
+	[[gnu::nonstring]] static const uint8_t text[CLOSE_BYTES] = CLOSE_TEXT;
 
 	memcpy(put_ether(bytes, all_macs, own->mac, TYPE_LOCAL), text, sizeof text);
 	return FRAME_ETHER_BYTES + CLOSE_BYTES;

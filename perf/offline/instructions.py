@@ -2,7 +2,7 @@
 """Counts the instructions of the data paths with callgrind. A count that exceeds its reference misses its target.
 
 Counts hardly depend on the machine's load, but they do depend on the compiler: the references are those of the
-release preset with Debian 12's gcc on x86-64.
+release preset with GCC 16 on x86-64.
 """
 import json
 import os

@@ -2,7 +2,7 @@
 /*
  * A program for af_xdp (xdp_prog=FILE): ARP and IPv4 for one address are weft's, all else stays the kernel's.
  *
- *   clang -O2 -g -target bpf -I/usr/include/$(gcc -dumpmachine) -DHOST=0x0a000001 -c xdp_choose.bpf.c
+ *   clang -O2 -g -target bpf -I/usr/include/$(uname -m)-linux-gnu -DHOST=0x0a000001 -c xdp_choose.bpf.c
  */
 #include <linux/bpf.h>
 #include <linux/if_ether.h>

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # A project of its own that finds an installed weft; built by tests/consumer/run, not part of weft's build.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(consumer LANGUAGES C CXX)
 
 find_package(weft 0.1 REQUIRED)

@@ -213,8 +213,8 @@ def compile_c(source, output, *flags):
     """Builds a C file against the libraries of the build, as an application would."""
     includes = [f"-I{path}" for path in [*SOURCE.glob("*/include"), SOURCE / "numa/base/include"]]
     subprocess.run(["cc", "-O1", "-Wall", "-D_GNU_SOURCE", *includes, "-o", output, source, f"-L{BUILD}",
-                    f"-Wl,-rpath,{BUILD}", "-Wl,--as-needed", *flags, "-lweft-coordination", "-lweft-telemetry",
-                    "-lweft-discovery", "-lweft-control", "-lweft"],
+                    f"-Wl,--enable-new-dtags,-rpath,{BUILD}", "-Wl,--as-needed", *flags, "-lweft-coordination",
+                    "-lweft-telemetry", "-lweft-discovery", "-lweft-control", "-lweft"],
                    check=True)
     return output
 
@@ -222,7 +222,7 @@ def compile_c(source, output, *flags):
 def compile_cxx(source, output, *flags):
     includes = [*SOURCE.glob("*/include"), SOURCE / "numa/base/include", SOURCE / "apps/bindings/cxx/include"]
     werror = ["-Werror"] * ("WEFT_WERROR:BOOL=ON" in (BUILD / "CMakeCache.txt").read_text())
-    subprocess.run(["c++", "-std=c++17", "-Wall", "-Wextra", "-Wpedantic", "-Wshadow", *werror, *flags,
+    subprocess.run(["c++", "-std=c++23", "-Wall", "-Wextra", "-Wpedantic", "-Wshadow", *werror, *flags,
                     *(f"-I{path}" for path in includes), "-o", output, SOURCE / source, f"-L{BUILD}",
                     f"-Wl,-rpath,{BUILD}", "-lweft-cache", "-lweft-control", "-lweft"], check=True)
     return output

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The quickstart on a system without apt, and checks that depend on a tool's version."""
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -15,9 +16,11 @@ class System:
     def __init__(self, directory):
         self.bin, self.tree = directory / "bin", directory / "weft"
         self.bin.mkdir()
-        for command in Path("/usr/bin").iterdir():
-            if command.name not in ("apt-get", "dnf", "zypper", "pacman"):
-                (self.bin / command.name).symlink_to(command)
+        commands = {command.name: command for command in Path("/usr/bin").iterdir()}
+        commands |= {name: shutil.which(name) for name in ("cc", "gcc", "cmake")}
+        for name, command in commands.items():
+            if name not in ("apt-get", "dnf", "zypper", "pacman"):
+                (self.bin / name).symlink_to(command)
         self.tree.mkdir()
         for entry in SOURCE.iterdir():
             if not entry.name.startswith("build"):
@@ -49,9 +52,18 @@ def test_one_line_installs_what_is_missing(system, manager, package):
 
 
 def test_an_old_cmake_is_named_with_a_way_out(system):
-    system.replace("cmake", "echo cmake version 3.22.1")
+    system.replace("cmake", "echo cmake version 4.3.9")
     done = system.run("apps/quickstart")
-    assert done.returncode == 1 and "without CMake 3.25" in done.stdout and "environment.yml" in done.stdout
+    assert done.returncode == 1 and "without CMake 4.4" in done.stdout and "without GCC" not in done.stdout
+    assert "install-toolchain" in done.stdout and "environment.yml" in done.stdout
+
+
+def test_an_old_compiler_is_named_with_a_way_out(system):
+    system.replace("cc", 'exec gcc -U__GNUC__ -D__GNUC__=15 "$@"')
+    done = system.run("apps/quickstart")
+    assert done.returncode == 1 and "without GCC 16" in done.stdout and "install-toolchain" in done.stdout
+    done = system.run("cmake", "--preset", "release")
+    assert done.returncode == 1 and "weft needs GCC 16" in done.stdout
 
 
 @pytest.mark.full

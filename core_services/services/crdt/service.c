@@ -428,8 +428,9 @@ static void on_request(struct weft_rx *rx, void *user)
 {
 	int rc = rx->is_request ? serve(user, rx) : 0;
 	struct state_status_reply reply;
+	size_t len_bytes = rc < 0 ? encode_status(rc, &reply) : 0;
 
-	if (rc < 0 && weft_reply(rx, &reply, encode_status(rc, &reply)) < 0)
+	if (rc < 0 && weft_reply(rx, &reply, len_bytes) < 0)
 		(void)weft_reply_error(rx, rc);
 }
 

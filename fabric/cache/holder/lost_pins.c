@@ -37,6 +37,7 @@ void weft__lost_pins_publish(const struct cache_disk *disk)
 	weft_problem_raise(
 		WEFT_PROBLEM_WARNING, DISK_PROBLEM, SUBJECT, WEFT_NEVER,
 		"were lost to missing or damaged files: blob %s%s; on this host, run `weft cache put --pin`, or give up with `weft cache rm`",
+		/* The analyser cannot tell that a removed pin is off the list. NOLINTNEXTLINE(clang-analyzer-unix.Malloc) */
 		weft_blob_id_format(&LOST_PIN_OF(disk->lost_pins.next)->entry.id, id), others);
 }
 

@@ -60,9 +60,11 @@ static void requests_loans_and_exceptions()
 	auto moved = std::move(channel);
 	// NOLINTNEXTLINE(bugprone-use-after-move): a handle is empty after a move
 	assert(!channel && moved && sender.wait(60s));
+	// NOLINTNEXTLINE(bugprone-assert-side-effect): this program is never built with NDEBUG
 	assert(sender.request("ping", 60s, [&](Result<Bytes> reply) { answer = *reply; }));
 	turn_until(node, [&] { return answer == "pong"; });
 
+	// NOLINTNEXTLINE(bugprone-assert-side-effect)
 	assert(sender.request("throw", 60s, [&](const Result<Bytes> &reply) { status = reply.error().code; }));
 	assert(node.run().error().message == "a callback threw: on purpose");
 	turn_until(node, [&] { return status == -WEFT_ECANCELED; });

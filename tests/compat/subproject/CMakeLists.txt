@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # A project that has weft, from WEFT_SOURCE, as a subproject. Not part of weft's build.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 4.4)
 project(parent LANGUAGES C)
 enable_testing()
 
