@@ -4,7 +4,7 @@
 if((CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 16) OR
    (CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 22))
   message(FATAL_ERROR "weft needs GCC 16 or Clang 22, but ${CMAKE_C_COMPILER} has version ${CMAKE_C_COMPILER_VERSION}. "
-                      "See docs/operate/platforms.md, and then configure with --fresh.")
+                      "See docs/operate/platforms.md, and then start with an empty build directory.")
 endif()
 
 find_package(PkgConfig REQUIRED)

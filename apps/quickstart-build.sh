@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# Sourced by quickstart: installs what it may, and builds what the installed packages allow.
+# Sourced by quickstart and tests/run: installs what it may, and builds what the installed packages allow.
 # shellcheck shell=bash disable=SC2034,SC2154 # the variables are quickstart's
 
 suggest_conda()
@@ -23,7 +23,7 @@ require_build_tools()
 	{ echo "cmake version 4.4" && { cmake --version 2>/dev/null || echo; } | sed -n 1p; } | sort -VC || missing+=("CMake 4.4")
 	pkg-config --atleast-version=2.4 hwloc 2>/dev/null || missing+=("pkg-config and hwloc 2.4")
 	((${#missing[@]})) || return 0
-	printf 'apps/quickstart: nothing can be built without %s\n' "${missing[@]}" >&2
+	printf '%s\n' "${missing[@]/#/$0: nothing can be built without }" >&2
 	if [[ ${missing[*]} == *GCC* || ${missing[*]} == *CMake* ]]; then
 		echo "If your distribution has older versions, this installs GCC 16 and CMake 4.4 with micromamba or conda:"
 		echo "    apps/packaging/install-toolchain ~/toolchain && export PATH=~/toolchain/bin:\$PATH"

@@ -48,7 +48,8 @@ foreach(mpi openmpi mpich)
   set(program "${CMAKE_CURRENT_BINARY_DIR}/${mpi}")
   set(sources "${CMAKE_CURRENT_SOURCE_DIR}/peer_mpi.c" "${CMAKE_CURRENT_SOURCE_DIR}/peer.c")
   add_custom_command(OUTPUT "${program}"
-    COMMAND ${MPICC_${mpi}} -O3 -DNDEBUG -std=gnu23 -D_GNU_SOURCE -Wno-stringop-overflow -DPEER_NAME="${mpi}"
+    COMMAND "${CMAKE_COMMAND}" -E env "OMPI_CC=${CMAKE_C_COMPILER}" "MPICH_CC=${CMAKE_C_COMPILER}"
+            ${MPICC_${mpi}} -O3 -DNDEBUG -std=gnu23 -D_GNU_SOURCE -Wno-stringop-overflow -DPEER_NAME="${mpi}"
             "-I$<JOIN:$<TARGET_PROPERTY:weft_floor,INTERFACE_INCLUDE_DIRECTORIES>,;-I>"
             "-I$<JOIN:$<TARGET_PROPERTY:weft,INTERFACE_INCLUDE_DIRECTORIES>,;-I>" ${sources} -o "${program}"
             $<TARGET_FILE:weft_floor> $<TARGET_FILE:weft> "-Wl,-rpath,$<TARGET_FILE_DIR:weft>"

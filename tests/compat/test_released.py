@@ -70,7 +70,9 @@ def old_prefix(commit, old_source):
     if installed := os.environ.get(f"WEFT_RELEASED_PREFIX_{commit}"):
         return Path(installed)
     directory = build(old_source, CACHE / commit / "build", "-DBUILD_TESTING=OFF", "-DWEFT_WERROR=OFF",
-                      "-DCMAKE_C_FLAGS=-O0 -DNDEBUG", "-DCMAKE_EXE_LINKER_FLAGS=-Wl,--enable-new-dtags")
+                      # These options restore the defaults of the toolchain that built the releases.
+                      "-DCMAKE_C_COMPILER=gcc", "-DCMAKE_C_FLAGS=-O0 -DNDEBUG -fzero-init-padding-bits=unions",
+                      "-DCMAKE_EXE_LINKER_FLAGS=-Wl,--enable-new-dtags")
     return install(directory, CACHE / commit / "prefix")
 
 

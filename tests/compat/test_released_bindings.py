@@ -45,7 +45,7 @@ def test_python(old_source: Path) -> None:
 
 def test_cxx(old_source: Path, host: Host, scratch: Path) -> None:
     host.start("weft", "cache", "serve")
-    host.run(compile_cxx(old_source / "tests/bindings/cxx/cases.cpp", scratch / "cases"))
+    host.run(compile_cxx(old_source / "tests/bindings/cxx/cases.cpp", scratch / "cases", "-std=c++17"))
 
 
 def test_erlang(old_source: Path, scratch: Path) -> None:

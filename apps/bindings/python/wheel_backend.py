@@ -22,7 +22,7 @@ SHT_DYNAMIC, DT_NEEDED, DT_RPATH, DT_RUNPATH = 6, 1, 15, 29
 
 def cmake(*arguments: str | Path) -> None:
     if not shutil.which("cmake"):
-        sys.exit(f"cmake is not installed.\n{HELP}")
+        sys.exit(f"CMake 4.4 is not installed.\n{HELP}")
     if subprocess.run(["cmake", *arguments]).returncode:
         sys.exit(HELP)
 
