@@ -25,3 +25,6 @@ add_subdirectory(trace)
 add_subdirectory(overlay)
 add_subdirectory(mesh)
 add_subdirectory(topic)
+
+# GCC 16 otherwise saves and restores five registers around each handler call of a batch.
+set_source_files_properties(channel/receive.c PROPERTIES COMPILE_OPTIONS $<$<C_COMPILER_ID:GNU>:-fno-caller-saves>)
