@@ -15,13 +15,15 @@ add_compile_definitions(_GNU_SOURCE)
 add_compile_options($<$<C_COMPILER_ID:GNU>:-fzero-init-padding-bits=unions>)
 # Debian's toolchain does this by default, and conda's does not. Without the new tags, the loader prefers a run path to
 # LD_LIBRARY_PATH.
-add_link_options(LINKER:--enable-new-dtags,--as-needed "$<$<NOT:$<BOOL:${WEFT_SANITIZE}>>:LINKER:--build-id>")
+add_link_options(LINKER:--enable-new-dtags,--as-needed)
 if(WEFT_WERROR)
   add_compile_options(-Werror)
 endif()
 if(WEFT_SANITIZE)
   add_compile_options(-fsanitize=${WEFT_SANITIZE} -fno-omit-frame-pointer -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${WEFT_SANITIZE})
+else()
+  add_link_options(LINKER:--build-id) # for debuggers and packages of debug symbols
 endif()
 if(WEFT_FUZZ)
   add_compile_options(-fsanitize=fuzzer-no-link)
