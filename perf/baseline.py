@@ -14,6 +14,14 @@ from results.rows import WEFT, Result, Row
 
 LAST_RELEASE = "6cf9dbfc"
 TOLERANCE = 1.2
+CLEAR_UNIONS = "-fzero-init-padding-bits=unions"
+
+
+def toolchain_options(current: Path) -> list[str]:
+    """The current build's compiler, with the defaults of the older toolchain, which the release relies on."""
+    flags = CLEAR_UNIONS if CLEAR_UNIONS in (current / "compile_commands.json").read_text() else ""
+    linker = [f"-DCMAKE_{kind}_LINKER_FLAGS=-Wl,--enable-new-dtags,--as-needed" for kind in ("EXE", "SHARED", "MODULE")]
+    return [f"-DCMAKE_C_COMPILER={cmake_setting(current, 'CMAKE_C_COMPILER')}", f"-DCMAKE_C_FLAGS={flags}", *linker]
 
 
 def build_last_release(current: Path) -> Path:
@@ -23,7 +31,7 @@ def build_last_release(current: Path) -> Path:
     print(f"building the last release in {build}", file=sys.stderr)
     clone: list[list[str | Path]] = [["git", "clone", "--quiet", "--no-checkout", SOURCE, source]]
     rest: list[list[str | Path]] = [["git", "-C", source, "checkout", "--quiet", LAST_RELEASE],
-                                    ["cmake", "-S", source, "--preset", "release"],
+                                    ["cmake", "-S", source, "--preset", "release", *toolchain_options(current)],
                                     ["cmake", "--build", build, "--target", "product", "rack_probe"]]
     for command in rest if source.exists() else clone + rest:
         subprocess.run(command, check=True, stdout=sys.stderr)
