@@ -395,9 +395,12 @@ int weft_topic_bridge_set_recordings(struct weft_topic_bridge *bridge, const str
 		call.endpoint = &bridge->shards[i].endpoint;
 		rc = weft_work_call(call.endpoint->worker, set_recordings, &call);
 	}
-	if (rc == 0)
-		save_recordings(&bridge->endpoint);
-	return rc;
+	if (rc < 0)
+		return rc;
+	if (!bridge->endpoint.core.is_starting) /* saving makes the markers and wills that came late outdated */
+		weft__topic_unsent_load(&bridge->endpoint);
+	save_recordings(&bridge->endpoint);
+	return 0;
 }
 
 static int set_shard_primaries(void *argument)

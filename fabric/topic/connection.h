@@ -106,16 +106,16 @@ void weft__topic_unsent_init(struct topic_endpoint *endpoint);
  */
 bool weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream);
 bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter);
-/* For a bridge, before it saves the recordings for the first time: turns the markers and saved wills into loss notices. */
+/* For a bridge, before it saves the recordings: turns the markers and saved wills into loss notices. */
 void weft__topic_unsent_load(struct topic_endpoint *endpoint);
-/* Creates the files of this session's saved will, where it would leave markers. */
-void weft__topic_unsent_create_wills(struct topic_endpoint *endpoint);
+/* Creates the files of this session's saved will, where it would leave markers. False: it knows no such place. */
+bool weft__topic_unsent_create_wills(struct topic_endpoint *endpoint);
 
 /* ---- saved_will.c ---- */
 
 /* The session's bridge is down, so an outage begins. */
 void weft__topic_saved_will_begin(struct topic_endpoint *endpoint);
-/* In an outage, before a message. Only the first call for a stream can write to a file. */
+/* In an outage, before a message. Unless the will is in markers, only the first call for a stream can write to a file. */
 void weft__topic_saved_will_add(struct topic_endpoint *endpoint, struct topic_stream *stream);
 /* Before a stream that is published here is freed. */
 void weft__topic_saved_will_remove(struct topic_endpoint *endpoint, const struct topic_stream *stream);

@@ -30,12 +30,21 @@ enum topic_startup {
 	TOPIC_STARTUP_DONE,    /* it has met a bridge that was ready, or has warned */
 };
 
+/* Where a session keeps its will, since the end of its last bridge. */
+enum topic_will_storage {
+	TOPIC_WILL_NOT_TRIED,
+	TOPIC_WILL_NO_DIRECTORY, /* it sees no saved recordings, beside which a bridge would look */
+	TOPIC_WILL_IN_FILES,
+	TOPIC_WILL_IN_MARKERS, /* which need no space on a full disk, but cannot be revoked */
+	TOPIC_WILL_NOT_SAVED,
+};
+
 /* saved_will.c */
 struct topic_saved_will {
 	struct topic_will_file *files; /* a session's own, or those that a bridge watches */
 	/* Of a session. */
 	bool is_in_outage;               /* from the end of a bridge until the next one is ready */
-	bool needs_files;                /* it has not tried to create them since that end */
+	enum topic_will_storage storage; /* in that outage */
 	unsigned int stream_count;       /* unfinished streams that have had a message in the outage */
 	uint64_t filter;                 /* of those streams */
 	bool has_unanswered;             /* a known subscription has not heard of one of them */

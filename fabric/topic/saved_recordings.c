@@ -126,6 +126,12 @@ static int create(char *draft, const char *path, const void *data, size_t len_by
 	return rc;
 }
 
+/* For a list that could not be replaced. Its time outdates the markers that weftd has read but cannot delete: see unsent.c. */
+static void renew_time(const char *path)
+{
+	(void)utimensat(AT_FDCWD, path, NULL, AT_SYMLINK_NOFOLLOW);
+}
+
 static int write_shared(const char *shared_dir, const char *prefix, const void *data, size_t len_bytes)
 {
 	char newest[PATH_BYTES] = "", path[PATH_BYTES];
@@ -144,9 +150,14 @@ static int write_shared(const char *shared_dir, const char *prefix, const void *
 	if (!shared)
 		return rc;
 	rewinddir(shared);
-	while (is_saved && next_shared(shared, shared_dir, prefix, S_IFREG, path, &file))
-		if (file.st_uid == geteuid() && strcmp(path, newest) != 0)
+	while (next_shared(shared, shared_dir, prefix, S_IFREG, path, &file)) {
+		if (file.st_uid != geteuid() || strcmp(path, newest) == 0)
+			continue;
+		if (is_saved)
 			rc = delete_file(path) ?: rc;
+		else
+			renew_time(path);
+	}
 	closedir(shared);
 	return rc;
 }
@@ -154,11 +165,15 @@ static int write_shared(const char *shared_dir, const char *prefix, const void *
 static int write_runtime(const char *path, const void *data, size_t len_bytes)
 {
 	char draft[PATH_BYTES + 8];
+	int rc;
 
 	if (!len_bytes)
 		return delete_file(path);
 	snprintf(draft, sizeof draft, "%s.XXXXXX", path);
-	return touch_if_equal(path, data, len_bytes) ? 0 : create(draft, path, data, len_bytes);
+	rc = touch_if_equal(path, data, len_bytes) ? 0 : create(draft, path, data, len_bytes);
+	if (rc < 0)
+		renew_time(path);
+	return rc;
 }
 
 enum place { IN_SHARED_DIR, IN_SERVICE_DIR, IN_RUNTIME_DIR };

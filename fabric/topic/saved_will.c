@@ -43,35 +43,55 @@ static struct topic_will_content content_of(const struct topic_endpoint *endpoin
 	return content;
 }
 
+static void write_files(struct topic_endpoint *endpoint, struct topic_will_content content)
+{
+	uint64_t offset_ns = topic_wall_clock_ns() - weft_worker_renew_now(endpoint->worker);
+
+	endpoint->will.saved = content;
+	content.since_ns += content.since_ns ? offset_ns : 0;
+	content.until_ns += content.until_ns ? offset_ns : 0;
+	for (struct topic_will_file **link = &endpoint->will.files; *link;) {
+		if (weft__topic_will_file_write(*link, content)) {
+			link = &(*link)->next;
+			continue;
+		}
+		weft__topic_will_file_close(link, true);
+		endpoint->will.storage = TOPIC_WILL_IN_MARKERS; /* another file may not outlast a reboot */
+	}
+}
+
+/* A marker covers only the subscriptions that are older than it. */
+static void renew_markers(struct topic_endpoint *endpoint, uint64_t filter)
+{
+	if (!weft__topic_unsent_mark(endpoint, filter))
+		endpoint->will.storage = TOPIC_WILL_NOT_SAVED;
+}
+
 static void save(struct topic_endpoint *endpoint)
 {
 	const struct topic_peer *bridge = topic_find_bridge(&endpoint->core);
 	struct topic_saved_will *will = &endpoint->will;
 	struct topic_will_file *previous = NULL;
 	struct topic_will_content content;
-	uint64_t offset_ns;
+	bool has_changed;
 
 	if (bridge)
 		will->notice = bridge->loss.notice;
 	content = content_of(endpoint);
-	if (will->needs_files && content.filter) {
+	has_changed = memcmp(&content, &will->saved, sizeof content) != 0;
+	if (will->storage == TOPIC_WILL_NOT_TRIED && content.filter) {
 		previous = will->files;
 		will->files = NULL;
-		will->needs_files = false;
-		weft__topic_unsent_create_wills(endpoint);
-	} else if (memcmp(&content, &will->saved, sizeof content) == 0) {
-		return;
+		will->storage = weft__topic_unsent_create_wills(endpoint) ? TOPIC_WILL_IN_FILES
+									  : TOPIC_WILL_NO_DIRECTORY;
+		has_changed = true;
 	}
-	will->saved = content;
-	offset_ns = topic_wall_clock_ns() - weft_worker_renew_now(endpoint->worker);
-	content.since_ns += content.since_ns ? offset_ns : 0;
-	content.until_ns += content.until_ns ? offset_ns : 0;
-	for (struct topic_will_file **link = &will->files; *link;) {
-		if (weft__topic_will_file_write(*link, content))
-			link = &(*link)->next;
-		else
-			weft__topic_will_file_close(link, true);
-	}
+	if (has_changed)
+		write_files(endpoint, content);
+	if (will->storage == TOPIC_WILL_IN_FILES && !will->files)
+		will->storage = TOPIC_WILL_IN_MARKERS;
+	if (will->storage == TOPIC_WILL_IN_MARKERS && has_changed)
+		renew_markers(endpoint, content.filter);
 	revoke_files(&previous);
 }
 
@@ -107,7 +127,7 @@ void weft__topic_saved_will_begin(struct topic_endpoint *endpoint)
 	if (core->is_bridge || endpoint->is_closing)
 		return;
 	endpoint->will.is_in_outage = true;
-	endpoint->will.needs_files = true; /* the last bridge may have saved the recordings again */
+	endpoint->will.storage = TOPIC_WILL_NOT_TRIED; /* the last bridge may have saved the recordings again */
 	WEFT_LIST_FOR_EACH(at, &core->streams) {
 		struct topic_stream *stream = TOPIC_STREAM(at);
 
@@ -123,6 +143,8 @@ void weft__topic_saved_will_add(struct topic_endpoint *endpoint, struct topic_st
 {
 	if (add_stream(endpoint, stream))
 		save(endpoint);
+	if (endpoint->will.storage == TOPIC_WILL_IN_MARKERS)
+		renew_markers(endpoint, weft__topic_loss_filter(stream->topic) & endpoint->will.filter);
 }
 
 void weft__topic_saved_will_remove(struct topic_endpoint *endpoint, const struct topic_stream *stream)
@@ -175,7 +197,8 @@ void weft__topic_saved_will_close(struct topic_endpoint *endpoint)
 	if (will->is_in_outage)
 		save(endpoint);
 	if (endpoint->absent_bridge.loss.is_due) /* the will may be outdated, and spares older subscriptions */
-		(void)weft__topic_unsent_mark(endpoint, endpoint->absent_bridge.loss.notice.filter);
+		endpoint->core.has_undelivered |= !weft__topic_unsent_mark(endpoint,
+									   endpoint->absent_bridge.loss.notice.filter);
 	if (endpoint->core.is_bridge && will->files)
 		weft_timer_cancel(endpoint->worker, &will->timer);
 	while (will->files)
@@ -221,12 +244,24 @@ static void execute_unlocked(struct weft_timer *timer, void *user)
 		weft_timer_set(endpoint->worker, timer, weft_worker_now(endpoint->worker) + WATCH_NS);
 }
 
+static bool is_watched(const struct topic_saved_will *will, const struct topic_will_file *file)
+{
+	for (const struct topic_will_file *each = will->files; each; each = each->next)
+		if (strcmp(each->path, file->path) == 0)
+			return true;
+	return false;
+}
+
 /* A locked will is valid whatever its list's time. Beyond its limit of descriptors, the bridge assumes that the session has ended. */
 void weft__topic_saved_will_load(struct topic_endpoint *endpoint, struct topic_will_file *file, uint64_t list_ns)
 {
 	struct topic_saved_will *will = &endpoint->will;
 	bool is_locked = weft__topic_will_file_is_locked(file);
 
+	if (is_watched(will, file)) {
+		weft__topic_will_file_close(&file, false);
+		return;
+	}
 	if (!is_locked || will->watched_count == WATCHED_MAX) {
 		struct topic_will_content content = weft__topic_will_file_read(file);
 

@@ -308,10 +308,10 @@ int weft_topics_close(struct weft_topics **topics_ptr)
 	rc = drain(topics, topic_after(weft_worker_renew_now(topics->endpoint.worker), topics->linger_ns));
 	if (rc < 0 && explain_recording(core))
 		snprintf(why, sizeof why, "%s", weft_last_error());
-	has_undelivered = core->has_undelivered;
 	has_denied = core->has_denied;
 	weft_timer_cancel(topics->endpoint.worker, &topics->retry_timer);
 	weft__topic_endpoint_close(&topics->endpoint);
+	has_undelivered = core->has_undelivered; /* the close saves the last markers, which can fail */
 	weft_node_close(&topics->own_node);
 	free(topics);
 	if (rc < 0)

@@ -155,15 +155,18 @@ static void create_will(struct topic_endpoint *endpoint, struct markers *markers
 	weft__topic_will_file_create(&endpoint->will.files, dir, markers->will_prefix, list_ns);
 }
 
-void weft__topic_unsent_create_wills(struct topic_endpoint *endpoint)
+bool weft__topic_unsent_create_wills(struct topic_endpoint *endpoint)
 {
 	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
 	struct markers markers;
+	bool has_list = markers_init(&markers, domain, NULL);
 
-	if (markers_init(&markers, domain, NULL))
+	if (has_list)
 		create_will(endpoint, &markers, dir_of(&markers, domain));
-	if (markers_init_durable(&markers, domain))
-		create_will(endpoint, &markers, markers.list_dir);
+	if (!markers_init_durable(&markers, domain))
+		return has_list;
+	create_will(endpoint, &markers, markers.list_dir);
+	return true;
 }
 
 void weft__topic_unsent_init(struct topic_endpoint *endpoint)
@@ -182,36 +185,38 @@ void weft__topic_unsent_init(struct topic_endpoint *endpoint)
 bool weft__topic_unsent_mark(struct topic_endpoint *endpoint, uint64_t filter)
 {
 	const struct topic_domain *domain = &endpoint->listeners[TOPIC_ZONE_LOCAL].domain;
-	uint64_t now_ns = weft_worker_renew_now(endpoint->worker);
-	struct markers markers;
+	uint64_t now_ns = weft_worker_renew_now(endpoint->worker), failed = 0;
+	struct markers markers, durable;
 
 	if (now_ns - endpoint->marked_ns >= RENEW_MS * UINT64_C(1000000)) {
 		endpoint->marked = 0;
 		endpoint->marked_ns = now_ns;
 	}
 	filter &= ~endpoint->marked;
-	if (filter && markers_init(&markers, domain, NULL) && mark(&markers, dir_of(&markers, domain), filter)) {
+	if (filter && markers_init(&markers, domain, NULL))
+		failed = mark(&markers, dir_of(&markers, domain), filter);
+	if (filter && markers_init_durable(&durable, domain))
+		failed &= mark(&durable, durable.list_dir, filter);
+	if (failed) {
 		weft_log(WEFT_LOG_WARN, "fallback", "cannot create the marker file %s/%s*", dir_of(&markers, domain),
 			 markers.prefix);
 		return false;
 	}
-	if (filter && markers_init_durable(&markers, domain))
-		(void)mark(&markers, markers.list_dir, filter);
 	endpoint->marked |= filter;
 	return true;
 }
 
-/* A session that has met a bridge knows what other hosts want, and a publisher that has failed needs no report. */
+/* A session that has met a bridge has its will instead of a marker, and a publisher that has failed needs no report. */
 bool weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct topic_stream *stream)
 {
 	struct topic_core *core = &endpoint->core;
+	const struct topic_peer *bridge = topic_find_bridge(core);
 
 	if (!core->list.is_saved || stream->next <= 1 || stream->owed || stream->state == TOPIC_STREAM_FAILED ||
 	    topic_is_unconfirmed(stream) || weft__is_replay_topic(stream->topic))
 		return true;
-	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (topic_is_bridge(TOPIC_PEER(at)))
-			return true;
+	if (bridge)
+		return !topic_is_away(bridge) || !stream->is_in_will || endpoint->will.storage != TOPIC_WILL_NOT_SAVED;
 	return weft__topic_loss_is_reported_by_peer(core, stream) ||
 	       weft__topic_unsent_mark(endpoint, weft__topic_loss_filter(stream->topic));
 }

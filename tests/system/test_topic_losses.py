@@ -34,6 +34,28 @@ int main(void)
     return weft_publisher_close(&publisher) != -WEFT_EUNREACHABLE || weft_topics_close(&topics);
 }
 """
+CLOSE_ON_COMMAND = r"""
+#include <stdio.h>
+#include <string.h>
+#include <weft/topic.h>
+int main(void)
+{
+    struct weft_topics *topics;
+    struct weft_publisher *publisher;
+    char line[64];
+
+    if (weft_topics_open(NULL, NULL, NULL, &topics) || weft_publisher_open(topics, "t", NULL, &publisher))
+        return 2;
+    while (scanf("%63s", line) == 1) {
+        int rc = strcmp(line, "publisher") == 0 ? weft_publisher_close(&publisher)
+                 : strcmp(line, "session") == 0 ? weft_topics_close(&topics)
+                                                : weft_publish(publisher, line, strlen(line));
+
+        dprintf(1, "%s: %s\n", line, rc == -WEFT_EUNREACHABLE ? "unreachable" : rc ? weft_last_error() : "ok");
+    }
+    return 0;
+}
+"""
 PUBLISH_EACH_LINE = """
 import sys, weft
 with weft.Node() as node:
@@ -256,6 +278,96 @@ def test_a_publisher_fails_if_nobody_can_report_its_messages(cluster, scratch, m
     (scratch / "close.c").write_text(CLOSE_IN_SESSION)
     compile_c(scratch / "close.c", scratch / "close")
     first.run(*sandbox(mount), scratch / "close")
+
+
+def publish_in_outage(cluster, host, scratch, *wrapper):
+    """Gives a session that has met weftd, and has published without it."""
+    local = subscribe(host, "t")
+    (scratch / "close.c").write_text(CLOSE_ON_COMMAND)
+    session = host.start(*wrapper, compile_c(scratch / "close.c", scratch / "close"), stdin=subprocess.PIPE)
+    publish_line(session, "before")
+    local.expect("before")
+    cluster.stop(host)
+    local.expect("weftd has gone")
+    publish_line(session, "meanwhile")
+    local.expect("meanwhile")
+    return session
+
+
+def close(session, what):
+    publish_line(session, what)
+    session.expect(f"{what}: ")
+    return session.stdout.split(f"{what}: ")[1].strip()
+
+
+def limit_var_tmp(cluster, host, option):
+    host.run("mount", "-t", "tmpfs", "-o", option, "none", "/var/tmp")
+    cluster.restart(host)
+    eventually(lambda: host.run("find", "/var/tmp", "-name", "weft-recordings-*").stdout, "the saved list")
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("what", ["publisher", "session"])
+def test_a_session_that_has_lost_weftd_and_cannot_save_its_will_fails_to_close(cluster, scratch, what):
+    first, _ = cluster.up(2, "--grace", "10m", voters=1)
+    session = publish_in_outage(cluster, first, scratch, *sandbox(ONLY_UNRECORDED))
+    assert close(session, what) == "unreachable"
+
+
+@pytest.mark.full
+def test_a_session_that_cannot_leave_its_last_marker_fails_to_close(cluster, scratch):
+    first, _ = cluster.up(2, "--grace", "10m", voters=1)
+    limit_var_tmp(cluster, first, "nr_inodes=64")
+    session = publish_in_outage(cluster, first, scratch)
+    assert close(session, "publisher") == "ok"
+    assert "No space" in first.run("sh", "-c", "cd /var/tmp && touch $(seq 64)", check=False).stderr
+    assert close(session, "session") == "unreachable"
+
+
+@pytest.mark.full
+def test_a_session_that_is_killed_with_a_full_disk_is_reported(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    limit_var_tmp(cluster, first, "size=64k")
+    assert "No space" in first.run("dd", "if=/dev/zero", "of=/var/tmp/filler", check=False).stderr
+    bystander, local, publisher = subscribe(second, "other", "--json"), subscribe(first, "t"), publish(first, "t")
+    publisher.send(1, 1)
+    local.expect("t 1")
+    cluster.stop(first)
+    publisher.expect("weftd has gone")
+    publisher.send(2, 2)
+    local.expect("t 2")
+    eventually(lambda: first.run("sh", "-c", "find /var/tmp -name 'weft-unsent-*' -cmin +0.02").stdout, "an old marker")
+    subscriber = subscribe(second, "t", "--json")
+    publisher.send(3, 3)
+    local.expect("t 3")
+    publisher.kill()
+    local.kill()
+    cluster.start(first)
+    eventually(lambda: {"topic": "t", **NOTICE} in reports(subscriber), "the notice")
+    first.run("weft", "pub", "--wait", 1, "other", input="after\n")
+    bystander.expect("after")
+    assert not reports(bystander)
+
+
+@pytest.mark.full
+def test_a_marker_that_weftd_did_not_find_at_its_start_is_read_before_it_is_outdated(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    subscriber = subscribe(second, "t", "--json")
+    cluster.stop(first)
+    subscribe(first, "t")
+    first.run("weft", "pub", "t", input="meanwhile\n")
+    marker = first.run("find", "/var/tmp", "-name", "weft-unsent-*").stdout.strip()
+    first.run("rm", marker)
+    cluster.start(first)
+    first.await_cluster()
+    first.run("weft", "pub", "--wait", 2, "t", input="after\n")
+    subscriber.expect("after")
+    assert not reports(subscriber)
+    lists = first.run("find", "/var/tmp", "-name", "weft-recordings-*").stdout.split()
+    for number, saved in enumerate(lists):  # one of them is this host's
+        first.run("touch", "--reference", saved, f"{marker[:-6]}{number:06}")
+    record(second, "--name", "unrelated", "--copies", 1, pattern="unrelated.>")  # weftd saves the new list
+    eventually(lambda: {"topic": "t", **NOTICE} in reports(subscriber), "the notice")
 
 
 @pytest.mark.full
