@@ -8,6 +8,7 @@ file(STRINGS builds.py line REGEX "^RELEASES = ")
 string(REGEX MATCHALL "[0-9a-f]+" releases "${line}")
 list(POP_BACK releases)
 weft_pytest(test_released.py ${releases})
+set_tests_properties(test_released_ci PROPERTIES COST 300) # the longest test starts first
 foreach(file ${files})
   weft_pytest("${file}")
 endforeach()
