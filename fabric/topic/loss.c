@@ -252,7 +252,7 @@ static void notify_unknown_subscriptions(struct topic_core *core, struct topic_p
 	bridge->loss.unmatched |= notice.filter;
 	if (!bridge->loss.suspended_ns || !(topic_is_away(bridge) || is_starting))
 		return;
-	if (!stream->publish.burst && stream->publish.burst_end_ns < bridge->loss.suspended_ns)
+	if (topic_loss_predates_outage(stream, bridge))
 		return; /* those subscriptions are younger than its last message */
 	notice.span_ns = core->now_ns - bridge->loss.suspended_ns;
 	topic_notice_merge(core, &bridge->loss.notice, notice);

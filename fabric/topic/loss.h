@@ -17,6 +17,12 @@
 #define TOPIC_LOSS_ANY UINT64_MAX               /* the filter of unknown topics */
 #define TOPIC_DETECTION_NS UINT64_C(5000000000) /* how long a host may be cut off before it counts as unreachable */
 
+/* Whether the last message of a stream that is published here is older than the bridge's latest outage. */
+static inline bool topic_loss_predates_outage(const struct topic_stream *stream, const struct topic_peer *bridge)
+{
+	return !stream->publish.burst && stream->publish.burst_end_ns < bridge->loss.suspended_ns;
+}
+
 /* Sends the peer a notice as soon as it can be reached. It merges with an older one. */
 void weft__topic_loss_notify(struct topic_core *core, struct topic_peer *peer, uint64_t age_ns, uint64_t filter);
 /* The same, but a host without subscribers is sent nothing until it has one, which keeps an idle cluster silent. */

@@ -143,8 +143,8 @@ void weft__topic_saved_will_add(struct topic_endpoint *endpoint, struct topic_st
 {
 	if (add_stream(endpoint, stream))
 		save(endpoint);
-	if (endpoint->will.storage == TOPIC_WILL_IN_MARKERS)
-		renew_markers(endpoint, weft__topic_loss_filter(stream->topic) & endpoint->will.filter);
+	if (endpoint->will.storage == TOPIC_WILL_IN_MARKERS) /* for all streams, which then share one directory scan */
+		renew_markers(endpoint, endpoint->will.filter);
 }
 
 void weft__topic_saved_will_remove(struct topic_endpoint *endpoint, const struct topic_stream *stream)

@@ -216,7 +216,8 @@ bool weft__topic_unsent_on_close(struct topic_endpoint *endpoint, const struct t
 	    topic_is_unconfirmed(stream) || weft__is_replay_topic(stream->topic))
 		return true;
 	if (bridge)
-		return !topic_is_away(bridge) || !stream->is_in_will || endpoint->will.storage != TOPIC_WILL_NOT_SAVED;
+		return !topic_is_away(bridge) || !stream->is_in_will ||
+		       endpoint->will.storage != TOPIC_WILL_NOT_SAVED || topic_loss_predates_outage(stream, bridge);
 	return weft__topic_loss_is_reported_by_peer(core, stream) ||
 	       weft__topic_unsent_mark(endpoint, weft__topic_loss_filter(stream->topic));
 }

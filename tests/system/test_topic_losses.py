@@ -49,6 +49,7 @@ int main(void)
     while (scanf("%63s", line) == 1) {
         int rc = strcmp(line, "publisher") == 0 ? weft_publisher_close(&publisher)
                  : strcmp(line, "session") == 0 ? weft_topics_close(&topics)
+                 : strcmp(line, "flush") == 0   ? weft_publisher_flush(publisher, WEFT_NEVER)
                                                 : weft_publish(publisher, line, strlen(line));
 
         dprintf(1, "%s: %s\n", line, rc == -WEFT_EUNREACHABLE ? "unreachable" : rc ? weft_last_error() : "ok");
@@ -312,6 +313,21 @@ def test_a_session_that_has_lost_weftd_and_cannot_save_its_will_fails_to_close(c
     first, _ = cluster.up(2, "--grace", "10m", voters=1)
     session = publish_in_outage(cluster, first, scratch, *sandbox(ONLY_UNRECORDED))
     assert close(session, what) == "unreachable"
+
+
+@pytest.mark.full
+def test_a_session_that_cannot_save_its_will_closes_if_it_published_only_before_the_outage(cluster, scratch):
+    first, _ = cluster.up(2, "--grace", "10m", voters=1)
+    local = subscribe(first, "t")
+    (scratch / "close.c").write_text(CLOSE_ON_COMMAND)
+    program = compile_c(scratch / "close.c", scratch / "close")
+    session = first.start(*sandbox(ONLY_UNRECORDED), program, stdin=subprocess.PIPE)
+    publish_line(session, "before")
+    assert close(session, "flush") == "ok"
+    cluster.kill(first)
+    local.expect("weftd has gone")
+    assert close(session, "publisher") == "ok"
+    assert close(session, "session") == "ok"
 
 
 @pytest.mark.full
