@@ -8,6 +8,7 @@
 #include <sched.h>
 #include <string.h>
 #include <weft/os.h>
+#include <weft_internal/reclaim.h>
 #include <weft_internal/requests.h>
 
 int weft__runner_read_cores(struct weft_node *node)
@@ -109,4 +110,9 @@ int weft__runner_call(struct weft_node *node, int (*fn)(void *argument), void *a
 struct weft_worker *weft__node_runner(struct weft_node *node)
 {
 	return node->core.runner;
+}
+
+bool weft__node_is_allocating(const struct weft_node *node)
+{
+	return weft__arena_is_growing(node->core.arena);
 }

@@ -323,6 +323,15 @@ size_t weft__topic_first_offer(struct topic_core *core, struct topic_stream *str
 	return offer(core, NEW_READER(stream, peer));
 }
 
+/* A reader cannot answer what this process is unable to send. The grace time bounds the wait, in case the reader has stopped. */
+static bool is_delayed_here(const struct topic_core *core, const struct topic_reader *reader)
+{
+	const struct topic_peer *peer = reader->peer;
+
+	return peer->transport->is_delayed && !topic_is_bridge(peer) &&
+	       core->now_ns - reader->stream->ended_ns < core->grace_ns && peer->transport->is_delayed(peer);
+}
+
 /* Whether the reader has all that it will get. */
 static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 {
@@ -349,9 +358,11 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 		return weft__topic_send_close(core, topic_route_to(reader), stream->id);
 	if (reader->peer->zone == TOPIC_ZONE_HOSTS) /* a host that is up and silent is behind a busy link */
 		return false;
-	if (reader->is_blocking || is_end_withheld(reader) ||
-	    !(topic_is_orphan(stream) || stream->next == stream->end) ||
-	    core->now_ns < topic_max(reader->heard_ns, stream->ended_ns) + patience_ns)
+	if (reader->is_blocking || is_end_withheld(reader) || !(topic_is_orphan(stream) || stream->next == stream->end))
+		return false;
+	if (is_delayed_here(core, reader))
+		reader->heard_ns = core->now_ns;
+	if (core->now_ns < topic_max(reader->heard_ns, stream->ended_ns) + patience_ns)
 		return false;
 	leave_tail(core, reader);
 	weft__topic_send_close(core, topic_route_to(reader), stream->id);

@@ -17,6 +17,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 #include <weft/os.h>
+#include <weft_internal/requests.h>
 
 /* ---- sending ---- */
 
@@ -234,9 +235,15 @@ static bool has_unread_control(const struct topic_peer *peer)
 	return has_unread;
 }
 
+static bool is_delayed(const struct topic_peer *peer)
+{
+	return weft__node_is_allocating(WEFT_CONTAINER_OF(peer, const struct connection, peer)->endpoint->node);
+}
+
 const struct topic_transport weft__topic_local_transport = {.send = send_frame,
 							    .send_control = send_control_frame,
 							    .has_unread_control = has_unread_control,
+							    .is_delayed = is_delayed,
 							    .send_loan = send_loan};
 
 /* ---- receiving ---- */

@@ -125,8 +125,10 @@ static int open_segment(struct weft_arena *arena, size_t len_bytes, int numa_nod
 	rc = reserve(arena, len_bytes, &opts.segment_id);
 	if (rc)
 		return rc;
+	atomic_fetch_add_explicit(&arena->opening_count, 1, memory_order_relaxed);
 	rc = entry->is_sparse ? weft__mem_segment_open_sparse(&opts, &entry->segment)
 			      : weft_segment_open(&opts, &entry->segment);
+	atomic_fetch_sub_explicit(&arena->opening_count, 1, memory_order_relaxed);
 	if (!rc)
 		return 0;
 	weft__arena_unref_id(arena, opts.segment_id);
@@ -134,6 +136,11 @@ static int open_segment(struct weft_arena *arena, size_t len_bytes, int numa_nod
 	arena->total_bytes -= len_bytes;
 	pthread_mutex_unlock(&arena->lock);
 	return rc;
+}
+
+bool weft__arena_is_growing(const struct weft_arena *arena)
+{
+	return atomic_load_explicit(&arena->opening_count, memory_order_relaxed) > 0;
 }
 
 int weft__mem_arena_add(struct weft_arena *arena, size_t len_bytes, int numa_node, bool control,

@@ -30,7 +30,8 @@ struct weft_arena {
 	struct weft_arena_opts opts;
 	struct weft_list segments;
 	uint32_t last_id;
-	_Atomic size_t total_bytes; /* also read without the lock */
+	_Atomic size_t total_bytes;     /* also read without the lock */
+	_Atomic uint32_t opening_count; /* segments that are getting their pages; a hint, which orders nothing */
 	struct weft_list retired, watches;
 	bool starts_small;          /* constant after weft__arena_start_small */
 	uint32_t reused_id_count;   /* constant; 0 with private pages, which no driver shares */

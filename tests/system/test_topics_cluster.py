@@ -72,6 +72,23 @@ def test_brief_publishers_reach_a_dropping_subscriber_across_a_busy_link(cluster
 
 
 @pytest.mark.full
+def test_a_dropping_subscriber_gets_large_messages_while_its_weftd_allocates_memory(cluster, program):
+    first, second = cluster.up(2, voters=1)
+    cluster.restart(second, env={"LD_PRELOAD": str(program("slow_allocation", "-shared", "-fPIC"))})
+    subscribe(second, "bulk", stdout=subprocess.DEVNULL)
+    subscriber = subscribe(second, "alerts", "--policy", "drop-oldest", "--count", 4)
+    first.run("weft", "pub", "--wait", 1, "alerts", input="small\n")  # so weftd has shared no segment for loans yet
+    subscriber.expect("small")
+    before = sent_bytes(first)
+    first.start("sh", "-c", "head -c 200000000 /dev/zero | weft pub --wait 1 --whole bulk")
+    eventually(lambda: sent_bytes(first) > before + 50_000)
+    for digit in "123":
+        first.run("weft", "pub", "--whole", "alerts", input=digit * 8000)
+    assert subscriber.wait() == 0
+    assert sorted(subscriber.stdout.splitlines()[1:]) == [f"alerts {digit * 8000}" for digit in "123"]
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("topics, size, count", [(20, 5000, 128), (6, 1 << 20, 16)], ids=["loans", "memory"])
 def test_a_stopped_subscriber_of_many_topics_holds_up_no_other(cluster, scratch, topics, size, count):
     first, second = cluster.up(2, "--memory", "96MiB", "--probe-interval", "1s", voters=1)

@@ -65,5 +65,7 @@ WEFT_API struct weft__channel_activity weft__channel_activity(struct weft_channe
 WEFT_API const char *weft__worker_attached_name(struct weft_worker *worker);
 /* The node's runner, for work items that are too slow for a worker. Thread: any. */
 WEFT_API struct weft_worker *weft__node_runner(struct weft_node *node);
+/* Whether the node is allocating memory, during which its runner neither connects nor shares segments. Thread: any. */
+bool weft__node_is_allocating(const struct weft_node *node);
 
 #endif

@@ -32,6 +32,8 @@ void weft__arena_ref_id(struct weft_arena *arena, uint32_t segment_id);
 void weft__arena_unref_id(struct weft_arena *arena, uint32_t segment_id);
 /* The bytes of all its segments. Takes no lock. */
 size_t weft__arena_total_bytes(const struct weft_arena *arena);
+/* Whether a new segment is getting its pages, which can take seconds. Takes no lock. */
+bool weft__arena_is_growing(const struct weft_arena *arena);
 /* Marks a segment for weft__arena_collect. False: it is pinned. */
 bool weft__arena_retire(struct weft_arena *arena, uint32_t segment_id);
 /* Closes the retired segments. Slow. */
