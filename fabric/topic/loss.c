@@ -254,7 +254,7 @@ static void notify_unknown_subscriptions(struct topic_core *core, struct topic_p
 		return;
 	if (topic_loss_predates_outage(stream, bridge))
 		return; /* those subscriptions are younger than its last message */
-	notice.span_ns = core->now_ns - bridge->loss.suspended_ns;
+	notice.span_ns = core->now_ns - bridge->loss.outage_ns;
 	topic_notice_merge(core, &bridge->loss.notice, notice);
 	bridge->loss.number++;
 	if (topic_is_away(bridge) || !bridge->loss.is_report_unacked) /* the bridge sends each notice to all hosts */

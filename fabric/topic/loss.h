@@ -20,7 +20,7 @@
 /* Whether the last message of a stream that is published here is older than the bridge's latest outage. */
 static inline bool topic_loss_predates_outage(const struct topic_stream *stream, const struct topic_peer *bridge)
 {
-	return !stream->publish.burst && stream->publish.burst_end_ns < bridge->loss.suspended_ns;
+	return !stream->publish.burst && stream->publish.burst_end_ns < bridge->loss.outage_ns;
 }
 
 /* Sends the peer a notice as soon as it can be reached. It merges with an older one. */

@@ -98,6 +98,8 @@ struct topic_peer_loss {
 	/* The filter of the topics that it has published, or at a session, of those that it has been told of. */
 	uint64_t published;
 
+	uint64_t outage_ns; /* of a session's bridge: its first suspension since it was last ready */
+
 	/* Of a host. */
 	enum { TOPIC_INTEREST_CURRENT, TOPIC_INTEREST_OUTDATED, TOPIC_INTEREST_UNKNOWN } interest_state;
 	uint64_t suspended_ns; /* when it last became unreachable */

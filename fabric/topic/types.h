@@ -110,8 +110,7 @@ struct topic_transport {
 	bool (*takes_broadcast_interest)(struct topic_peer *peer);
 	/* Whether a session's frames wait in its socket. May be NULL. */
 	bool (*has_unread_control)(const struct topic_peer *peer);
-	/* Whether this process may be what delays frames for the peer. May be NULL. */
-	bool (*is_delayed)(const struct topic_peer *peer);
+	bool (*is_delayed)(const struct topic_peer *peer); /* by this process, not by the peer. May be NULL */
 	/* Its grace time has passed. It may remove and free the peer. May be NULL. */
 	void (*on_gone)(struct topic_peer *peer);
 };

@@ -401,6 +401,35 @@ def test_a_subscription_that_opens_while_its_weftd_is_down_is_told_of_a_publishe
 
 
 @pytest.mark.full
+def test_a_message_from_an_outage_is_reported_if_the_next_weftd_dies_while_it_starts(cluster, network):
+    first, second = hosts = cluster.up(2, "--grace", "10m", voters=1)
+    local, publisher = subscribe(first, "t"), publish(first, "t")
+    publisher.send(1, 1)
+    local.expect("t 1")
+    cluster.kill(first)
+    publisher.expect("weftd has gone")
+    subscriber = subscribe(second, "t", "--json")
+    publisher.send(2, 2)
+    local.expect("t 2")
+    local.kill()
+    network.block(hosts)
+
+    def loses_another_weftd():
+        cluster.start(first).expect("weftd is serving")
+        time.sleep(DOWNTIME)  # in which the publisher reconnects, as a rule
+        cluster.kill(first)
+        time.sleep(DOWNTIME)
+        return publisher.stderr.count("weftd has gone") > 1
+
+    eventually(loses_another_weftd)
+    publisher.popen.stdin.close()
+    assert publisher.wait() == 0
+    network.block()
+    cluster.start(first)
+    eventually(lambda: {"topic": "t", **NOTICE} in reports(subscriber), "the notice")
+
+
+@pytest.mark.full
 def test_a_weftd_remembers_its_publishers_for_a_host_that_it_has_never_met(cluster):
     first, second = cluster.up(2, "--grace", "1s", voters=1)
     subscriber, bystander = subscribe(second, "t", "--json"), subscribe(second, "other", "--json")
