@@ -337,6 +337,10 @@ uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
 
 void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_peer *peer)
 {
+	bool was_ready = !topic_is_away(peer) && peer->status.flags && !topic_says(peer, TOPIC_STATUS_STARTING);
+
+	if (was_ready || !peer->loss.outage_ns)
+		peer->loss.outage_ns = core->now_ns;
 	peer->loss.suspended_ns = core->now_ns;
 	peer->loss.attempts = 0;
 	if (peer->zone != TOPIC_ZONE_HOSTS || peer->loss.interest_state != TOPIC_INTEREST_CURRENT)

@@ -49,7 +49,7 @@ uint64_t weft__topic_loss_poll(struct topic_core *core, struct topic_peer *peer)
 void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer);
 /* The peer has returned, or has sent its interest or its status. */
 void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer);
-/* The peer has become unreachable. */
+/* The peer has become unreachable. Call it before the peer's state says so. */
 void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_peer *peer);
 /* The peer has announced a pattern that it did not have. */
 static inline void weft__topic_loss_on_pattern(struct topic_peer *peer, const char *pattern)

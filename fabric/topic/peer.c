@@ -137,14 +137,11 @@ static void suspend(struct topic_core *core, struct topic_peer *peer, enum topic
 {
 	if (!topic_is_away(peer))
 		peer->liveness.lost_ns = core->now_ns;
-	if (!peer->loss.outage_ns ||
-	    (!topic_is_away(peer) && peer->status.flags && !topic_says(peer, TOPIC_STATUS_STARTING)))
-		peer->loss.outage_ns = core->now_ns;
 	/* A recovery keeps its deadline, so that a peer that crashes again and again is given up too. */
 	if (!topic_is_recovering(peer) || topic_is_timed_out(peer))
 		set_deadline(core, peer, peer->liveness.grace_ns);
-	weft__topic_peer_set_state(peer, contact, topic_is_recovering(peer) ? TOPIC_RECOVERING : TOPIC_RECOVERED);
 	weft__topic_loss_on_suspend(core, peer);
+	weft__topic_peer_set_state(peer, contact, topic_is_recovering(peer) ? TOPIC_RECOVERING : TOPIC_RECOVERED);
 	peer->liveness.missed_heartbeats = 0;
 	core->is_interest_due = true;
 	if (topic_is_bridge(peer) && !core->is_bridge)
