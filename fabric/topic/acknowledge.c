@@ -28,6 +28,20 @@ static bool has_unreached_host(const struct topic_stream *stream, bool counts_go
 	return false;
 }
 
+/* A session's time to answer starts again while this process is unable to send to it. */
+static uint64_t end_delay_start(const struct topic_stream *stream)
+{
+	uint64_t start_ns = stream->ended_ns;
+
+	WEFT_LIST_FOR_EACH(at, &stream->readers) {
+		const struct topic_reader *reader = TOPIC_READER(at);
+
+		if (reader->peer && topic_is_session(reader->peer) && !reader->has_answered)
+			start_ns = topic_max(start_ns, reader->heard_ns);
+	}
+	return start_ns;
+}
+
 /*
  * A bridge may be killed with the only copy, so it briefly keeps the publisher waiting for subscribers that drop too. A session
  * waits as long for the confirmation of an uncounted subscriber, which its tombstone would leave out.
@@ -43,7 +57,8 @@ static bool may_acknowledge_end(struct topic_core *core, struct topic_stream *st
 	if (core->is_bridge ? weft__topic_stream_acked(stream, false) > stream->end
 			    : !weft__topic_uncounted(stream).count)
 		return true;
-	deadline_ns = stream->ended_ns + (has_unreached_host(stream, false) ? TOPIC_FIRST_ANSWER_NS : END_DELAY_NS);
+	deadline_ns = end_delay_start(stream) +
+		      (has_unreached_host(stream, false) ? TOPIC_FIRST_ANSWER_NS : END_DELAY_NS);
 	if (core->now_ns >= deadline_ns)
 		return true;
 	topic_wake_at(core, stream, deadline_ns);
