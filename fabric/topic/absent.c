@@ -38,7 +38,7 @@ static bool has_prefix(const char *name, const char *prefix)
 	return strncmp(name, prefix, strlen(prefix)) == 0;
 }
 
-static void create(const char *path)
+void weft__topic_marker_create(const char *path)
 {
 	if (mknod(path, S_IFREG | 0600, 0) < 0 && errno != EEXIST)
 		weft_log(WEFT_LOG_WARN, "fallback", "cannot create the marker file %s: %m", path);
@@ -74,7 +74,7 @@ void weft__topic_interest_save(struct topic_host *host)
 		return;
 	path_of(host, INTEREST_PREFIX, path);
 	if (host->saved_interest == TOPIC_NOT_SAVED)
-		create(path);
+		weft__topic_marker_create(path);
 	now_ns = topic_wall_clock_ns();
 	set_time(path, age_ns ? topic_max(now_ns - topic_min(now_ns, age_ns), TIME_ALWAYS) : lossless_ns);
 	host->saved_interest = age_ns ? TOPIC_SAVED_OUTDATED : lossless;
@@ -155,7 +155,7 @@ static void save_published(struct weft_topic_bridge *bridge, uint64_t filter)
 	(void)snprintf(path, sizeof path, "%s/" PUBLISHED_PREFIX "%016llx", bridge->data_dir,
 		       (unsigned long long)filter);
 	if (rename(old_path, path) < 0)
-		create(path);
+		weft__topic_marker_create(path);
 	bridge->markers.published = filter;
 }
 
@@ -166,8 +166,10 @@ static void on_activity(struct topic_core *core)
 	if (core->losses.published != bridge->markers.published)
 		save_published(bridge, core->losses.published);
 	WEFT_LIST_FOR_EACH(at, &core->peers)
-		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
+		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS) {
+			weft__topic_subscribers_review(TOPIC_HOST(TOPIC_PEER(at)));
 			weft__topic_interest_save(TOPIC_HOST(TOPIC_PEER(at)));
+		}
 	if (bridge->markers.are_unmet_outdated || !core->losses.published)
 		return;
 	if (topic_have_publishers_run(core) || (core->losses.for_hosts.is_set && !core->is_starting))
@@ -256,7 +258,7 @@ void weft__topic_marker_update(struct topic_host *host, bool has_streams)
 	} else if (host->marker == TOPIC_MARKER_ABSENT && has_streams && topic_is_gone(peer) &&
 		   !weft_list_empty(&peer->interests)) {
 		path_of(host, ABSENT_PREFIX, path);
-		create(path);
+		weft__topic_marker_create(path);
 		host->marker = TOPIC_MARKER_PRESENT;
 	}
 }

@@ -16,10 +16,6 @@
 #include <weft_internal/replay_topics.h>
 
 #define MESH_SERVICE WEFT__MESH_TOPICS
-#define QUERIED_NEIGHBOURS 3
-#define QUERY_ALL_NS UINT64_C(500000000)
-#define QUERY_ALL_MAX_NS UINT64_C(30000000000)
-#define QUERY_TIMEOUT_NS UINT64_C(3000000000) /* a host of version 0.1.0 without subscribers never replies */
 #define REVIEW_NS UINT64_C(200000000)
 
 static int send_control(struct topic_peer *peer, const void *frame, size_t len_bytes)
@@ -78,6 +74,7 @@ static void on_stream(struct topic_core *core, struct topic_stream *stream, bool
 static void on_gone(struct topic_peer *peer)
 {
 	weft__topic_marker_update(TOPIC_HOST(peer), has_streams(TOPIC_HOST(peer)->table->endpoint->bridge));
+	weft__topic_subscribers_save(TOPIC_HOST(peer));
 	weft__topic_host_gone(peer);
 }
 
@@ -150,8 +147,10 @@ static void on_member(const struct weft_overlay_member *member, void *user)
 	weft__topic_hosts_update(&bridge->hosts, member);
 	review_host(member, bridge);
 	host = weft__topic_host_find(&bridge->hosts, member->id);
-	if (host)
-		weft__topic_marker_load(host);
+	if (!host)
+		return;
+	weft__topic_marker_load(host);
+	weft__topic_subscribers_save(host);
 }
 
 static void resync(struct weft_topic_bridge *bridge, struct topic_host *host)
@@ -172,11 +171,13 @@ static void on_message(const struct weft_overlay_message *message, void *user)
 	if (message->missed && !message->len_bytes) /* the mesh only reports a loss */
 		return;
 	weft__topic_stall_check(bridge);
+	weft__topic_subscribers_review(host);
 	weft__topic_bridge_receive(&bridge->endpoint, &host->peer, (struct topic_peer_key){host->id, true},
 				   message->data, message->len_bytes);
 	if (host->marker == TOPIC_MARKER_PRESENT)
 		weft__topic_marker_update(host, has_streams(bridge));
 	weft__topic_interest_save(host);
+	weft__topic_subscribers_save(host);
 }
 
 static void on_writable(void *user)
@@ -302,64 +303,6 @@ void weft_topic_bridge_authorize(struct weft_topic_bridge *bridge, weft_authoriz
 		weft_work_call(bridge->shards[i].endpoint.worker, authorize_shard, &bridge->shards[i]);
 }
 
-struct interest_survey {
-	struct weft_topic_bridge *bridge;
-	uint64_t now_ns;
-	unsigned int neighbours, agreeing, awaited;
-};
-
-static void postpone_query_all(struct weft_topic_bridge *bridge, uint64_t now_ns)
-{
-	uint64_t wait_ns = QUERY_ALL_NS + weft__router_lag_ns(bridge->mesh->overlay.router);
-
-	if (!bridge->query_all_ns || now_ns <= bridge->query_all_ns)
-		bridge->query_all_ns = topic_min(topic_max(now_ns + wait_ns, bridge->query_all_ns),
-						 bridge->first_query_ns + QUERY_ALL_MAX_NS);
-}
-
-/* Hosts announce their interest unasked, so a few neighbours can confirm that none is missing. Asking all would connect to all. */
-static void survey_host(const struct weft_overlay_member *member, void *user)
-{
-	struct interest_survey *survey = user;
-	struct weft_topic_bridge *bridge = survey->bridge;
-	struct topic_host *host = weft__topic_host_find(&bridge->hosts, member->id);
-	bool is_sample = member->is_neighbour && survey->neighbours < QUERIED_NEIGHBOURS, is_known;
-
-	if (!topic_host_is_up(host))
-		return;
-	is_known = host->peer.interest.version != 0;
-	bridge->first_query_ns = bridge->first_query_ns ?: survey->now_ns;
-	survey->neighbours += is_sample;
-	survey->agreeing += is_sample && host->peer.interest.hosts_digest ==
-						 weft__topic_hosts_digest(&bridge->endpoint.core, &host->peer);
-	if (!bridge->query_all_ns || (is_sample && !host->queried_ns))
-		postpone_query_all(bridge, survey->now_ns);
-	if (!host->queried_ns && (is_sample || (!is_known && survey->now_ns > bridge->query_all_ns))) {
-		host->queried_ns = survey->now_ns;
-		topic_request(&bridge->endpoint.core, &host->peer, TOPIC_DUE_QUERY);
-	}
-	survey->awaited += !is_known && (!host->queried_ns || survey->now_ns < host->queried_ns + QUERY_TIMEOUT_NS);
-}
-
-int weft_topic_bridge_catch_up(struct weft_topic_bridge *bridge)
-{
-	const struct topic_core *core = topic_endpoint_core(&bridge->endpoint);
-	struct interest_survey survey = {bridge, .now_ns = core->now_ns};
-	bool is_confirmed;
-
-	if (core->is_discovering)
-		return -WEFT_EAGAIN;
-	if (bridge->query_all_ns && weft__membership_is_overloaded(bridge->mesh->overlay.membership))
-		postpone_query_all(bridge, survey.now_ns);
-	weft_mesh_members(bridge->mesh, survey_host, &survey);
-	is_confirmed = survey.neighbours && survey.agreeing == survey.neighbours;
-	if (is_confirmed) /* the caller may go on asking while it waits for something else */
-		bridge->first_query_ns = bridge->query_all_ns = 0;
-	if (core->is_interest_stale || core->is_interest_due)
-		return -WEFT_EAGAIN;
-	return !survey.awaited || is_confirmed ? 0 : -WEFT_EAGAIN;
-}
-
 /* The list of a bridge that is starting may be older than the saved one. */
 static void save_recordings(struct topic_endpoint *endpoint)
 {
@@ -434,6 +377,7 @@ void weft__topic_bridge_set_data_dir(struct weft_topic_bridge *bridge, const cha
 {
 	bridge->data_dir = data_dir;
 	weft__topic_published_load(bridge);
+	weft__topic_subscribers_load(bridge);
 	WEFT_LIST_FOR_EACH(at, &bridge->endpoint.core.peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
 			weft__topic_marker_load(TOPIC_HOST(TOPIC_PEER(at)));
@@ -447,6 +391,8 @@ void weft_topic_bridge_set_ready(struct weft_topic_bridge *bridge, bool is_ready
 		core->startup_deadline_ns = topic_after(weft_worker_renew_now(core->worker), core->grace_ns);
 	if (is_ready && core->is_starting)
 		weft__topic_unsent_load(&bridge->endpoint);
+	if (is_ready)
+		weft__topic_subscribers_on_ready(bridge);
 	core->is_starting = !is_ready;
 	if (core->losses.on_activity)
 		core->losses.on_activity(core);

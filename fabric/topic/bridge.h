@@ -44,6 +44,7 @@ struct topic_host {
 
 	/* On the mesh's thread. */
 	uint64_t queried_ns;             /* for its interest, while catching up; 0: not yet */
+	uint64_t query_due_ns;           /* if it is awaited; 0: it has not been up */
 	struct topic_outbox outboxes[2]; /* by priority */
 	enum { TOPIC_MARKER_UNKNOWN, TOPIC_MARKER_ABSENT, TOPIC_MARKER_PRESENT } marker; /* see absent.c */
 	/* Its interest marker: what this bridge has saved, and the time that the file had before. */
@@ -56,6 +57,9 @@ struct topic_host {
 	uint64_t outdated_ns; /* since when; it may wrap */
 	uint64_t inherited_time_ns;
 	bool has_inherited_time;
+	/* See subscribing_hosts.c. */
+	bool has_subscriber_marker;
+	bool is_awaited; /* it had subscribers before this bridge started, and has not told its interest since */
 
 	/* In a shard. */
 	struct weft_list links;
@@ -117,6 +121,8 @@ struct weft_topic_bridge {
 	uint32_t uid;
 	uint64_t first_query_ns;          /* of the catch-up */
 	uint64_t query_all_ns;            /* when it stops relying on its neighbours */
+	uint64_t awaited_until_ns;        /* when it gives up the awaited hosts */
+	unsigned int awaited_count;       /* of those hosts, including any that have expired */
 	const char *data_dir;             /* for absent.c, or NULL */
 	struct weft_work_item *on_marker; /* see weft__topic_bridge_follow_store */
 	struct topic_markers markers;
@@ -195,6 +201,18 @@ void weft__topic_interest_save(struct topic_host *host);
 void weft__topic_notice_widen(struct topic_host *host);
 /* Before the hosts are removed. */
 void weft__topic_markers_close(struct weft_topic_bridge *bridge);
+/* Creates an empty file, or logs a warning. */
+void weft__topic_marker_create(const char *path);
+
+/* ---- subscribing_hosts.c, on the mesh's thread ---- */
+
+/* Once, when the data directory is known. */
+void weft__topic_subscribers_load(struct weft_topic_bridge *bridge);
+void weft__topic_subscribers_on_ready(struct weft_topic_bridge *bridge);
+/* Before a frame from an added host, and after publishers' activity. One that is still awaited may need a loss notice. */
+void weft__topic_subscribers_review(struct topic_host *host);
+/* After a frame from the host, and after each change of its state. */
+void weft__topic_subscribers_save(struct topic_host *host);
 
 /* ---- shard.c, on the mesh's thread ---- */
 

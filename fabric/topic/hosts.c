@@ -121,6 +121,8 @@ void weft__topic_hosts_update(struct topic_hosts *hosts, const struct weft_overl
 	if (host->is_added && (!is_live || host->peer.boot_id != member->boot_id)) {
 		hosts->on_down(host);
 		weft__topic_peer_suspend(core, &host->peer);
+		if (host->is_awaited) /* a query may have been lost with it */
+			host->queried_ns = 0;
 	}
 	if (host->is_expired) /* it is still in its grace time, so it is not the one to go */
 		limit_expired(core);

@@ -372,9 +372,12 @@ void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *pee
 
 void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *peer)
 {
-	/* A restarted bridge announces its sessions' patterns as it finds them. One of them may be stopped for good. */
+	/*
+	 * A restarted bridge announces its sessions' patterns as it finds them. One of them may be stopped for good, so a host that
+	 * returns has only the grace time for that.
+	 */
 	bool is_searching = peer->status.flags && !topic_says(peer, TOPIC_STATUS_COMPLETE) &&
-			    peer->liveness.deadline_ns != WEFT_NEVER;
+			    (peer->liveness.deadline_ns != WEFT_NEVER || !peer->loss.suspended_ns);
 	bool is_new_host = peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN;
 
 	weft__topic_loss_notify_new(core, peer, peer->loss.new_patterns, is_new_host ? topic_join_margin_ns(core) : 0,

@@ -372,8 +372,7 @@ uint64_t weft__topic_interested_hosts(const struct topic_core *core, bool *are_c
 		if (!topic_is_in_digest(peer))
 			continue;
 		sum += weft_hash_string(peer->member);
-		*are_complete &= !peer->status.flags || (topic_says(peer, TOPIC_STATUS_COMPLETE) &&
-							 peer->interest.version >= peer->status.version);
+		*are_complete &= topic_is_complete(peer);
 	}
 	return sum | 1;
 }

@@ -242,6 +242,13 @@ static inline bool topic_says(const struct topic_peer *peer, unsigned int status
 	return peer->status.flags & status_flag;
 }
 
+/* Whether it has told the interest of all its sessions. A peer without a status counts as complete. */
+static inline bool topic_is_complete(const struct topic_peer *peer)
+{
+	return !peer->status.flags ||
+	       (topic_says(peer, TOPIC_STATUS_COMPLETE) && peer->interest.version >= peer->status.version);
+}
+
 /* A bridge that has restarted keeps its rules until it sends a status. */
 static inline bool topic_has_rules(const struct topic_peer *peer)
 {

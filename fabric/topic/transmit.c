@@ -236,9 +236,18 @@ static struct topic_reader *broadcast(struct topic_core *core, struct topic_stre
 	return front;
 }
 
-static bool is_end_withheld(const struct topic_reader *reader)
+/* A bridge that may be starting would be done with an ended stream before it has found all subscribing hosts. */
+static bool awaits_startup(const struct topic_core *core, const struct topic_reader *reader)
 {
-	return topic_is_held(reader) || topic_awaits_recorders(reader->stream);
+	const struct topic_peer *peer = reader->peer;
+
+	return topic_is_bridge(peer) && (topic_is_undiscovered(peer) || topic_says(peer, TOPIC_STATUS_STARTING)) &&
+	       topic_is_awaited(core, reader->stream);
+}
+
+static bool is_end_withheld(const struct topic_core *core, const struct topic_reader *reader)
+{
+	return topic_is_held(reader) || topic_awaits_recorders(reader->stream) || awaits_startup(core, reader);
 }
 
 /* An offer also serves as a heartbeat, and announces the end. */
@@ -252,7 +261,7 @@ static size_t offer(struct topic_core *core, const struct topic_reader *reader)
 	struct weft__encoder out = topic_frame(core, TOPIC_OFFER, stream->id, start);
 
 	weft__encode_uint(&out, needs_seek ? UINT64_MAX : reader->cursor, 8);
-	weft__encode_uint(&out, is_end_withheld(reader) ? 0 : stream->end, 8);
+	weft__encode_uint(&out, is_end_withheld(core, reader) ? 0 : stream->end, 8);
 	weft__encode_uint(&out, core->now_ns - stream->opened_ns, 8);
 	weft__encode_text(&out, stream->topic);
 	weft__encode_uint(&out, TOPIC_OFFER_BLOCKS | stream->flags | required, 1);
@@ -283,6 +292,7 @@ static void send_offer(struct topic_core *core, struct topic_reader *reader)
 	if (reader->peer->transport->send(&route, core->frame, offer(core, reader)) == 0) {
 		reader->is_offer_due = false;
 		reader->offered_ns = core->now_ns;
+		reader->lacks_end = reader->stream->end && awaits_startup(core, reader);
 	} else {
 		topic_note_link(reader->stream, TOPIC_LINK_STARVED);
 	}
@@ -358,7 +368,8 @@ static bool is_finished(struct topic_core *core, struct topic_reader *reader)
 		return weft__topic_send_close(core, topic_route_to(reader), stream->id);
 	if (reader->peer->zone == TOPIC_ZONE_HOSTS) /* a host that is up and silent is behind a busy link */
 		return false;
-	if (reader->is_blocking || is_end_withheld(reader) || !(topic_is_orphan(stream) || stream->next == stream->end))
+	if (reader->is_blocking || is_end_withheld(core, reader) ||
+	    !(topic_is_orphan(stream) || stream->next == stream->end))
 		return false;
 	if (is_delayed_here(core, reader))
 		reader->heard_ns = core->now_ns;
@@ -465,6 +476,11 @@ void weft__topic_transmit(struct topic_core *core, struct topic_stream *stream)
 
 		if (!reader->peer)
 			continue;
+		if (reader->lacks_end && !awaits_startup(core, reader)) {
+			reader->lacks_end = false;
+			reader->is_offer_due = true;
+			reader->heard_ns = core->now_ns; /* it has had nothing to answer */
+		}
 		/* The end goes first: a stopped peer's ring may have no room for it after the data. */
 		if (reader->is_offer_due && !reader->is_closing && !topic_is_away(reader->peer))
 			send_offer(core, reader);

@@ -238,13 +238,13 @@ struct topic_reader {
 	size_t window_bytes;
 	bool is_congested; /* its link has held it back since it last caught up */
 	bool is_offer_due, is_closing, tells_required_end;
-	bool may_have_finished; /* its peer may be part of required_finished, through an earlier reader */
-	bool needs_count,
-		follows_restart; /* see has_outdated_digest; and weft__topic_restart_is_recent at its opening */
+	bool may_have_finished;            /* its peer may be part of required_finished, through an earlier reader */
+	bool needs_count, follows_restart; /* see has_outdated_digest; and weft__topic_restart_is_recent at first */
 	bool has_answered, accepts_blocks, is_scalable, is_adaptable, absorbs_bursts;
 	enum { TOPIC_NOT_REFUSED, TOPIC_REFUSED_BY_PEER, TOPIC_REFUSED_BEYOND } refusal; /* for lack of room */
 	uint8_t data_worker;                                                             /* as in topic_route */
 	bool was_blocking; /* and has not caught up since: its next acknowledgements tell why it stopped */
+	bool lacks_end;    /* its last offer left out the stream's end, because its bridge may have been starting */
 	uint32_t awaited;  /* subscribers that a recovering peer has to find again; 0: its acknowledgements count */
 	uint32_t counted;  /* subscribers: the last count that was final, or a higher one since */
 	uint64_t owed;     /* its blocking subscribers were given up at this message; 0: not so, or repaired */

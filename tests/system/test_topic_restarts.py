@@ -1,0 +1,127 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A weftd that restarts knows which hosts have subscribers, and one that is killed loses no message silently."""
+import json
+import signal
+import subprocess
+import time
+
+import pytest
+
+from harness import eventually
+from topic_helpers import publish, subscribe
+
+pytestmark = pytest.mark.full
+
+WAIT_SECONDS = 5  # of a starting weftd for a host that had subscribers
+MARKER_OF_H3 = "had-subscribers-1-0a94d4dd70cd4e35"  # later versions must read this name
+
+
+def data_dir(host):
+    return host.directory / host.name / "data/store"
+
+
+def markers(host):
+    return [path.name for path in data_dir(host).glob("had-subscribers-*")]
+
+
+def received(subscriber):
+    """The data of each message, and None for each report."""
+    return [json.loads(line).get("data") for line in subscriber.stdout.split("\n")[:-1]]
+
+
+def await_messages(subscriber, started):
+    """After the publisher has ended. A report will do only if a slow machine has used up weftd's wait."""
+    may_be_late = time.monotonic() - started >= WAIT_SECONDS
+    eventually(lambda: received(subscriber) == ["1", "2", "3"] or (may_be_late and None in received(subscriber)),
+               "the messages")
+
+
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM], ids=["killed", "stopped"])
+@pytest.mark.parametrize("outage", ["partition", "restart"])
+def test_a_new_publisher_waits_for_a_host_that_had_subscribers(cluster, network, how, outage):
+    first, second, third = cluster.up(3)
+    subscriber = subscribe(third, "t", "--json", "--sync")
+    assert markers(first) == [MARKER_OF_H3]
+    first.member.stop(how)
+    if outage == "restart":
+        third.member.stop(how)
+    else:
+        network.block((first, third), (second, third))
+    started = time.monotonic()
+    cluster.start(first)
+    publisher = publish(first, "t")
+    publisher.finish(1, 3)
+    first.await_cluster()
+    time.sleep(0.5)  # in which a publisher that did not wait would end
+    if outage == "restart":
+        cluster.start(third)
+    else:
+        network.block()
+    assert publisher.wait() == 0
+    await_messages(subscriber, started)
+
+
+def test_a_publisher_from_the_outage_does_not_end_with_the_first_host_that_weftd_finds(cluster, network):
+    first, second, third = cluster.up(3)
+    near, far = (subscribe(host, "t", "--json", "--sync") for host in (second, third))
+    cluster.stop(first)
+    network.block((first, third), (second, third))
+    publisher = publish(first, "t")
+    publisher.finish(1, 3)
+    started = time.monotonic()
+    cluster.start(first)
+    eventually(lambda: "3" in received(near), "the messages on the reachable host")
+    time.sleep(0.5)  # in which weftd would acknowledge the stream's end
+    network.block()
+    assert publisher.wait() == 0
+    await_messages(far, started)
+
+
+@pytest.mark.parametrize("restarts_again", [False, True], ids=["one-restart", "two-restarts"])
+def test_a_host_that_returns_after_the_wait_gets_a_notice(cluster, network, restarts_again):
+    first, second, third = cluster.up(3, "--grace", "10m")
+    subscriber = subscribe(third, "t", "--json", "--sync")
+    time.sleep(WAIT_SECONDS + 1)  # or it counts as opened during the partition
+    cluster.stop(first)
+    local, publisher = subscribe(first, "t"), publish(first, "t")
+    publisher.send(1, 1)
+    local.expect("t 1")
+    network.block((first, third), (second, third))
+    cluster.start(first).expect("weftd is ready")
+    assert not markers(first)
+    publisher.finish(2, 3)
+    assert publisher.wait() == 0
+    if restarts_again:
+        cluster.restart(first)
+    network.block()
+    eventually(lambda: None in received(subscriber), "the notice")
+    eventually(lambda: markers(first) == [MARKER_OF_H3], "the marker")
+
+
+def test_a_host_that_is_gone_is_forgotten(cluster):
+    first, _, third = cluster.up(3, "--grace", "1s")
+    subscribe(third, "t", "--sync")
+    assert markers(first)
+    cluster.stop(third)
+    eventually(lambda: not markers(first), "the marker's removal")
+
+
+def test_a_host_that_returns_without_subscribers_is_forgotten(cluster):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    subscribe(second, "t", "--sync").kill()
+    assert markers(first)
+    cluster.restart(second)
+    eventually(lambda: not markers(first), "the marker's removal")
+
+
+def test_a_dropping_subscriber_learns_of_messages_that_its_weftd_held_when_it_was_killed(cluster, program):
+    first, second = cluster.up(2, "--grace", "10m", voters=1)
+    cluster.restart(second, env={"LD_PRELOAD": str(program("slow_allocation", "-shared", "-fPIC"))})
+    subscribe(second, "bulk", "--sync", stdout=subprocess.DEVNULL)
+    subscriber = subscribe(second, "t", "--json", "--sync", "--policy", "drop-oldest")
+    first.start("sh", "-c", "head -c 200000000 /dev/zero | weft pub --wait 1 --whole bulk")
+    second.member.expect("slow allocation")
+    first.run("weft", "pub", "--whole", "t", input="1" * 8000)
+    time.sleep(1)  # longer than weftd waits for a dropping subscriber that it can reach
+    cluster.restart(second, how=signal.SIGKILL, env=None)
+    eventually(lambda: received(subscriber), "the message or a report")
