@@ -46,6 +46,7 @@ def test_the_simulation_finds(mistake, tmp_path):
                     SOURCE / "tests/core_services/replay/replication_sim.c",
                     SOURCE / "tests/core_services/replay/replication_model.c",
                     "mutant.c", BUILD / "libweft.so", f"-Wl,-rpath,{BUILD}"], cwd=tmp_path, check=True)
-    done = subprocess.run([tmp_path / "a.out", "3000"], capture_output=True, text=True)
+    # It stops at the first violation. The rarest mistake shows in about one of 1,000 runs.
+    done = subprocess.run([tmp_path / "a.out", "30000"], capture_output=True, text=True)
     print(done.stdout)
     assert "violated" in done.stdout

@@ -19,6 +19,7 @@ FEW_SIZES = [KIB, 4 * KIB, 256 * KIB]
 THRESHOLDS = [1128, 1368, 2 * KIB, 2736, 16 * KIB, 64 * KIB, MIB, 4 * MIB, 8 * MIB]
 DEFAULTS = dict(workload="channel", pattern="in", peers=1, gbits=100, rtt_us=30, mtu=1500, size=SIZES, buffer_kib=4096,
                 ecn_kib=0, loss_ppm=0)
+LOSSY_SPAN_US = 24000
 Case = namedtuple("Case", [*DEFAULTS, "share", "slowest"])
 
 
@@ -108,7 +109,9 @@ def check_situation(situation, driver):
 
 
 def check(case):
-    result = simulate(*case[:len(DEFAULTS)], SEED)
+    # The default span has about seven random losses, so the rate would depend on whether two of them coincide.
+    span = ("dpdk", 0, 0, LOSSY_SPAN_US) if case.loss_ppm else ()
+    result = simulate(*case[:len(DEFAULTS)], SEED, *span)
     assert result["gbits"] >= case.share * case.gbits and result["slowest"] >= case.slowest, result
 
 
