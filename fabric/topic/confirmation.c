@@ -84,6 +84,18 @@ static uint64_t deadline_of(const struct topic_core *core, const struct topic_pe
 			   topic_max(TOPIC_FIRST_ANSWER_NS, bridge ? bridge->liveness.grace_ns : core->grace_ns));
 }
 
+/* A bridge that is starting and has a leader may only be waiting for other hosts. That can double the time at most. */
+static uint64_t extended_deadline_of(const struct topic_core *core, const struct topic_peer *bridge)
+{
+	uint64_t deadline_ns = deadline_of(core, bridge);
+
+	if (!bridge || topic_is_away(bridge) || !topic_says(bridge, TOPIC_STATUS_STARTING) ||
+	    topic_says(bridge, TOPIC_STATUS_STALE))
+		return deadline_ns;
+	return topic_max(deadline_ns, topic_min(bridge->status.startup_deadline_ns,
+						topic_after(deadline_ns, bridge->liveness.grace_ns)));
+}
+
 /* Only an expired grace time starts again, so that a weftd in a crash loop cannot block one flush for ever. */
 void weft__topic_confirmation_on_peer(struct topic_core *core, const struct topic_peer *peer)
 {
@@ -118,7 +130,7 @@ void weft__topic_confirmation_poll(struct topic_core *core, struct topic_stream 
 	}
 	if (may_leave_marker(core, stream) && try_marker(core, bridge, stream))
 		return;
-	deadline_ns = deadline_of(core, bridge);
+	deadline_ns = extended_deadline_of(core, bridge);
 	if (core->now_ns >= deadline_ns)
 		part->state = TOPIC_UNCONFIRMED;
 	else

@@ -304,6 +304,7 @@ static int connection_open(struct topic_listener *listener, int fd, unsigned int
 			.watch = {.fd = fd, .events = EPOLLIN, .ready = on_readable, .user = connection},
 			.room.fd = -1,
 			.socket_fd = fd,
+			.opened_ns = weft_worker_renew_now(endpoint->worker),
 			.pid = pid,
 			.is_awaited = is_ours && !endpoint->core.is_bridge,
 			.is_unanswered = is_ours,

@@ -22,6 +22,7 @@ struct connection {
 	unsigned int inbound_links; /* a bridge has one for each worker that sends to us */
 	bool has_ended;             /* in a shard, which watches no socket: it has hung up */
 	int seen_bytes;             /* that were in its socket before the latest poll of the channel, or fewer */
+	uint64_t opened_ns;
 	pid_t pid;
 	unsigned int slot; /* that we connected to; TOPIC_SLOTS: it connected to us */
 	char *snapshot;    /* of its patterns, while it has not answered */

@@ -181,6 +181,19 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 	}
 }
 
+/*
+ * Other hosts wait for a restarted bridge's sessions only until the grace time has passed since its predecessor ended. This
+ * assumes that the restart has taken at most half of that.
+ */
+static void notify_if_late(const struct connection *connection)
+{
+	struct topic_core *core = topic_endpoint_core(connection->endpoint);
+
+	if (core->is_bridge && core->host_count && connection->is_unanswered &&
+	    core->now_ns > topic_after(connection->opened_ns, core->grace_ns / 2))
+		weft__topic_loss_notify(core, &connection->first->peer, 0, TOPIC_LOSS_ANY);
+}
+
 /* Its interest may have come over another connection than the one that we made. */
 void weft__topic_discovery_note(struct connection *first)
 {
@@ -191,8 +204,10 @@ void weft__topic_discovery_note(struct connection *first)
 		warn_of_no_bridge(first->endpoint, "other programs have seen it go");
 	if (first->endpoint->unanswered_count && first->peer.interest.version)
 		WEFT_LIST_FOR_EACH(at, &first->endpoint->connections)
-			if (CONNECTION(at)->first == first)
+			if (CONNECTION(at)->first == first) {
+				notify_if_late(CONNECTION(at));
 				weft__topic_discovered(CONNECTION(at));
+			}
 }
 
 void weft__topic_announce_now(struct topic_endpoint *endpoint)

@@ -372,12 +372,10 @@ void weft__topic_loss_notify_new(struct topic_core *core, struct topic_peer *pee
 
 void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *peer)
 {
-	/*
-	 * A restarted bridge announces its sessions' patterns as it finds them. One of them may be stopped for good, so a host that
-	 * returns has only the grace time for that.
-	 */
+	/* A restarted bridge announces its sessions' patterns as it finds them. One of them may be stopped for good. */
 	bool is_searching = peer->status.flags && !topic_says(peer, TOPIC_STATUS_COMPLETE) &&
-			    (peer->liveness.deadline_ns != WEFT_NEVER || !peer->loss.suspended_ns);
+			    (peer->liveness.deadline_ns != WEFT_NEVER ||
+			     core->now_ns - peer->loss.added_ns < core->grace_ns);
 	bool is_new_host = peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN;
 
 	weft__topic_loss_notify_new(core, peer, peer->loss.new_patterns, is_new_host ? topic_join_margin_ns(core) : 0,
@@ -453,6 +451,7 @@ void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer)
 {
 	struct topic_losses *losses = &core->losses;
 
+	peer->loss.added_ns = core->now_ns;
 	peer->loss.lacks_bridge = core->has_lost_bridge && topic_is_session(peer);
 	if (!core->is_bridge || core->data_worker)
 		return;

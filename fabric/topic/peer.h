@@ -102,6 +102,7 @@ struct topic_peer_loss {
 
 	/* Of a host. */
 	enum { TOPIC_INTEREST_CURRENT, TOPIC_INTEREST_OUTDATED, TOPIC_INTEREST_UNKNOWN } interest_state;
+	uint64_t added_ns;
 	uint64_t suspended_ns; /* when it last became unreachable */
 	uint64_t current_ns;   /* when its interest was last known to be current */
 	uint64_t new_patterns; /* the filter of those that it has announced since */

@@ -14,6 +14,7 @@
 
 #define PREFIX "had-subscribers-1-" /* the number is the version */
 #define ID_DIGITS 16u
+#define WAIT_MAX_NS UINT64_C(4000000000)
 
 static struct weft_topic_bridge *bridge_of(const struct topic_host *host)
 {
@@ -56,8 +57,8 @@ void weft__topic_subscribers_load(struct weft_topic_bridge *bridge)
 		}
 	}
 	closedir(dir);
-	/* weftd is not ready meanwhile, so a longer grace time does not extend the wait. */
-	bridge->awaited_until_ns = core->now_ns + topic_join_margin_ns(core);
+	/* The wait ends before publishers give weftd up. It delays readiness, so a longer grace time does not extend it. */
+	bridge->awaited_until_ns = core->now_ns + topic_min(core->grace_ns / 5 * 4, WAIT_MAX_NS);
 }
 
 /* It deletes the markers of hosts that have not answered, or one that never returns would delay every start. */
@@ -95,8 +96,7 @@ void weft__topic_subscribers_review(struct topic_host *host)
 	if (!host->is_awaited || !topic_have_publishers_run(core))
 		return;
 	/* The member table may have listed it as alive, but this bridge has never known its subscriptions, however old. */
-	if (host->peer.loss.interest_state != TOPIC_INTEREST_UNKNOWN)
-		weft__topic_loss_on_outdated(core, &host->peer, topic_wall_clock_ns());
+	weft__topic_loss_on_outdated(core, &host->peer, topic_wall_clock_ns());
 	stop_awaiting(host);
 	weft__topic_subscribers_save(host);
 }

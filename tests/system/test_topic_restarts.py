@@ -12,7 +12,7 @@ from topic_helpers import publish, subscribe
 
 pytestmark = pytest.mark.full
 
-WAIT_SECONDS = 5  # of a starting weftd for a host that had subscribers
+WAIT_SECONDS = 4  # of a starting weftd for a host that had subscribers
 MARKER_OF_H3 = "had-subscribers-1-0a94d4dd70cd4e35"  # later versions must read this name
 
 
@@ -81,7 +81,7 @@ def test_a_publisher_from_the_outage_does_not_end_with_the_first_host_that_weftd
 def test_a_host_that_returns_after_the_wait_gets_a_notice(cluster, network, restarts_again):
     first, second, third = cluster.up(3, "--grace", "10m")
     subscriber = subscribe(third, "t", "--json", "--sync")
-    time.sleep(WAIT_SECONDS + 1)  # or it counts as opened during the partition
+    time.sleep(6)  # or it counts as opened during the partition
     cluster.stop(first)
     local, publisher = subscribe(first, "t"), publish(first, "t")
     publisher.send(1, 1)
@@ -96,6 +96,30 @@ def test_a_host_that_returns_after_the_wait_gets_a_notice(cluster, network, rest
     network.block()
     eventually(lambda: None in received(subscriber), "the notice")
     eventually(lambda: markers(first) == [MARKER_OF_H3], "the marker")
+
+
+def test_a_publisher_without_subscribers_succeeds_while_weftd_waits(cluster):
+    first, _, third = cluster.up(3)
+    subscribe(third, "other", "--sync")
+    cluster.kill(first)
+    cluster.kill(third)
+    cluster.start(first)
+    first.await_cluster()
+    first.run("weft", "pub", "t", input="unread\n")
+
+
+def test_only_a_program_that_is_stopped_through_a_restart_gets_a_notice(cluster):
+    first, second = cluster.up(2, voters=1)
+    stopped, running = (subscribe(second, topic, "--json", "--sync") for topic in ("t", "other"))
+    stopped.popen.send_signal(signal.SIGSTOP)
+    cluster.restart(second, how=signal.SIGKILL)
+    first.run("weft", "pub", "t", input="1\n", check=False)  # it waits until the grace time ends
+    first.run("weft", "pub", "t", input="2\n")
+    stopped.popen.send_signal(signal.SIGCONT)
+    eventually(lambda: "0" * 16 in stopped.stdout, "the notice")
+    first.run("weft", "pub", "--wait", 1, "other", input="later\n")
+    running.expect("later")
+    assert received(running) == ["later"]
 
 
 def test_a_host_that_is_gone_is_forgotten(cluster):
