@@ -165,6 +165,9 @@ static void on_activity(struct topic_core *core)
 
 	if (core->losses.published != bridge->markers.published)
 		save_published(bridge, core->losses.published);
+	/* A session that opened between two bridges has not waited for the hosts that this one has given up. */
+	if (bridge->awaited_count && !core->is_starting && core->losses.last_closed_ns > core->losses.restarted_ns)
+		core->losses.held_until_ns = topic_min(core->losses.held_until_ns, core->now_ns);
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS) {
 			weft__topic_subscribers_review(TOPIC_HOST(TOPIC_PEER(at)));

@@ -118,17 +118,13 @@ static inline uint64_t topic_join_margin_ns(const struct topic_core *core)
 }
 
 /*
- * Whether this host's publishers may have gone on without a host that the bridge does not know. A session that has met the previous
- * bridge holds its messages for the grace time, and any other only while the bridge is starting. One that opened between the two
- * bridges looks like the first kind, so a closed publisher counts too.
+ * Whether this host's publishers may have gone on without a host that the bridge does not know. A session that was there first holds
+ * its messages for the grace time, and a later one only while the bridge is starting.
  */
 static inline bool topic_have_publishers_run(const struct topic_core *core)
 {
-	const struct topic_losses *losses = &core->losses;
-
-	return core->now_ns >= losses->held_until_ns ||
-	       ((losses->has_new_session || losses->last_closed_ns > losses->restarted_ns) &&
-		(!core->is_starting || core->now_ns >= core->startup_deadline_ns));
+	return core->now_ns >= core->losses.held_until_ns ||
+	       (core->losses.has_new_session && (!core->is_starting || core->now_ns >= core->startup_deadline_ns));
 }
 
 #endif
