@@ -181,10 +181,7 @@ void weft__topic_discovery_on_finished(struct topic_core *core, struct topic_str
 	}
 }
 
-/*
- * Other hosts wait for a restarted bridge's sessions only until the grace time has passed since its predecessor ended. This
- * assumes that the restart has taken at most half of that.
- */
+/* Other hosts may wait for a restarted bridge's sessions only a little longer than this: see topic_search_ns. */
 static void notify_if_late(const struct connection *connection)
 {
 	struct topic_core *core = topic_endpoint_core(connection->endpoint);

@@ -81,7 +81,7 @@ static struct topic_interest *find_or_add(struct topic_core *core, struct topic_
 		return NULL;
 	}
 	interest->peer = peer;
-	weft__topic_loss_on_pattern(peer, pattern);
+	weft__topic_loss_on_pattern(core, peer, pattern);
 	weft__topic_stall_on_pattern(core, peer, pattern);
 	weft_list_push_back(&peer->interests, &interest->in_peer);
 	weft__topic_interest_link(core, interest, node);

@@ -381,6 +381,7 @@ void weft__topic_loss_on_interest(struct topic_core *core, struct topic_peer *pe
 	weft__topic_loss_notify_new(core, peer, peer->loss.new_patterns, is_new_host ? topic_join_margin_ns(core) : 0,
 				    is_new_host ? WEFT_NEVER : core->now_ns - peer->loss.current_ns);
 	peer->loss.new_patterns = 0;
+	weft__topic_late_on_interest(core, peer);
 	if (peer->interest.version < topic_max(peer->status.version, 1) || is_searching)
 		return;
 	peer->loss.interest_state = TOPIC_INTEREST_CURRENT;
@@ -462,6 +463,7 @@ void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer)
 			weft__topic_loss_queue(core, peer, losses->for_sessions);
 		return;
 	}
+	peer->loss.first_interest_end_ns = WEFT_NEVER;
 	if (losses->for_hosts.is_set)
 		weft__topic_loss_queue(core, peer, losses->for_hosts);
 	if (topic_have_publishers_run(core))

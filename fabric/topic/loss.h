@@ -51,9 +51,18 @@ void weft__topic_loss_on_peer(struct topic_core *core, struct topic_peer *peer);
 void weft__topic_loss_review(struct topic_core *core, struct topic_peer *peer);
 /* The peer has become unreachable. Call it before the peer's state says so. */
 void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_peer *peer);
-/* The peer has announced a pattern that it did not have. */
-static inline void weft__topic_loss_on_pattern(struct topic_peer *peer, const char *pattern)
+
+static inline bool topic_is_first_interest(const struct topic_core *core, const struct topic_peer *peer)
 {
+	return core->now_ns < peer->loss.first_interest_end_ns;
+}
+
+/* The peer has announced a pattern that it did not have. */
+static inline void weft__topic_loss_on_pattern(const struct topic_core *core, struct topic_peer *peer,
+					       const char *pattern)
+{
+	if (topic_is_first_interest(core, peer))
+		peer->loss.first_patterns |= weft__topic_loss_filter(pattern);
 	if (peer->loss.interest_state != TOPIC_INTEREST_CURRENT)
 		peer->loss.new_patterns |= weft__topic_loss_filter(pattern);
 }
@@ -95,6 +104,16 @@ void weft__topic_loss_on_detach(struct topic_core *core, const struct topic_stre
 void weft__topic_stall_on_pattern(struct topic_core *core, struct topic_peer *peer, const char *pattern);
 /* Publishers of the filter's topics have ended, and may have had unknown subscribers on other hosts. */
 void weft__topic_stall_on_unmatched(struct topic_core *core, uint64_t filter);
+
+/* late_interest.c: the peer has sent its interest or its status, or its recovery has run out of time. */
+void weft__topic_late_on_interest(struct topic_core *core, struct topic_peer *peer);
+void weft__topic_late_on_overdue(struct topic_core *core, struct topic_peer *peer);
+
+/* How long other hosts wait for a restarted bridge to find its sessions. It tells one that takes half the grace time. */
+static inline uint64_t topic_search_ns(uint64_t grace_ns)
+{
+	return grace_ns / 5 * 3;
+}
 
 /* outage.c: this host has gained a pattern. */
 void weft__topic_outage_on_pattern(struct topic_core *core, const char *pattern);

@@ -217,12 +217,16 @@ void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, b
 	bool is_used = !weft_list_empty(&peer->interests), was_timed_out = topic_is_timed_out(peer);
 	bool was_recovering = topic_is_recovering(peer);
 	enum topic_recovery recovery = is_used ? TOPIC_RECOVERING : TOPIC_RECOVERED;
+	uint64_t search_ns = topic_search_ns(peer->liveness.grace_ns);
 
 	WEFT_ASSERT(topic_is_away(peer));
 	peer->liveness.expired_ns = 0;
 	weft__topic_confirmation_on_peer(core, peer);
 	if (was_timed_out)
 		set_deadline(core, peer, peer->liveness.grace_ns);
+	else if (has_restarted && !was_recovering && peer->zone == TOPIC_ZONE_HOSTS &&
+		 peer->liveness.deadline_ns < topic_after(core->now_ns, search_ns))
+		set_deadline(core, peer, search_ns);
 	weft__topic_peer_set_state(peer, TOPIC_CONNECTED, has_restarted ? recovery : peer->state.recovery);
 	weft__topic_announce_reset(core, peer, has_restarted);
 	weft__topic_outage_on_resume(core, peer, has_restarted);
@@ -419,6 +423,7 @@ static void expire(struct topic_core *core, struct topic_peer *peer)
 	} else if (topic_is_recovering(peer)) {
 		weft__topic_peer_set_state(peer, TOPIC_CONNECTED, TOPIC_OVERDUE);
 		set_deadline(core, peer, TOPIC_SLOW_RECOVERY_NS);
+		weft__topic_late_on_overdue(core, peer);
 	}
 	if (topic_is_timed_out(peer))
 		weft__topic_interests_refresh(core, peer);

@@ -106,6 +106,8 @@ struct topic_peer_loss {
 	uint64_t suspended_ns; /* when it last became unreachable */
 	uint64_t current_ns;   /* when its interest was last known to be current */
 	uint64_t new_patterns; /* the filter of those that it has announced since */
+	/* late_interest.c: until when its new patterns may belong to subscriptions that are older than added_ns, and their filter. */
+	uint64_t first_interest_end_ns, first_patterns;
 
 	/* A session reports closed publishers to its bridge, one report at a time. */
 	uint64_t closed; /* the filter of the next report */

@@ -98,6 +98,51 @@ def test_a_host_that_returns_after_the_wait_gets_a_notice(cluster, network, rest
     eventually(lambda: markers(first) == [MARKER_OF_H3], "the marker")
 
 
+@pytest.mark.parametrize("outage", ["partition", "restart"])
+def test_a_host_without_a_marker_gets_a_notice(cluster, network, outage):
+    first, second, third = cluster.up(3)
+    subscriber, bystander = (subscribe(third, topic, "--json", "--sync") for topic in ("t", "other"))
+    time.sleep(6)  # or it counts as opened during the outage
+    cluster.kill(first)
+    (data_dir(first) / MARKER_OF_H3).unlink()  # as after an upgrade
+    if outage == "restart":
+        cluster.kill(third)
+    else:
+        network.block((first, third), (second, third))
+    cluster.start(first).expect("weftd is ready")
+    first.run("weft", "pub", "t", input="1\n")
+    if outage == "restart":
+        cluster.start(third)
+    else:
+        network.block()
+    eventually(lambda: received(subscriber) == [None], "the notice")
+    first.run("weft", "pub", "--wait", 1, "other", input="later\n")
+    bystander.expect("later")
+    assert received(bystander) == ["later"]
+
+
+@pytest.mark.parametrize("restarts", [1, 2])
+def test_a_program_that_is_briefly_stopped_after_a_slow_restart_misses_nothing_silently(cluster, restarts):
+    first, _, third = cluster.up(3, "--grace", "10s")
+    subscriber = subscribe(third, "t", "--json", "--sync")
+    time.sleep(6)  # or it counts as opened during the outage
+    subscriber.popen.send_signal(signal.SIGSTOP)
+    cluster.kill(third)
+    killed = time.monotonic()
+    if restarts == 2:
+        cluster.start(third).expect("weftd is ready")
+        cluster.kill(third)
+    time.sleep(max(0, killed + 8 - time.monotonic()))
+    cluster.start(third)
+    time.sleep(3.5)  # which is past the grace time, but less than half of it
+    publisher = publish(first, "t")
+    publisher.finish(1, 3)
+    time.sleep(0.5)  # in which a publisher that did not wait would end
+    subscriber.popen.send_signal(signal.SIGCONT)
+    assert publisher.wait() == 0
+    eventually(lambda: received(subscriber) == ["1", "2", "3"] or None in received(subscriber), "messages or a report")
+
+
 def test_a_publisher_without_subscribers_succeeds_while_weftd_waits(cluster):
     first, _, third = cluster.up(3)
     subscribe(third, "other", "--sync")
