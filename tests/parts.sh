@@ -8,9 +8,11 @@ more=-j$((2 * $(nproc)))
 ci_labels='ci|consumer|fuzz|guest|lint|simulation'
 nic_tests='igb_cluster|nic_setup_and_drivers'
 server_tests='guest_downloads|test_server_defaults_full'
-# These take half a minute or more with the sanitizer, so --ci runs them without it.
-slow_with_asan='(keepalive|many_peers|nic_faults|no_memory|overload|service|striping|tree)_ut'
-slow_with_tsan='(bridge|cache_durability|cache_tiers)_ut|path_conformance_udp'
+# These are the slowest with the sanitizer, so --ci runs them without it.
+slow_with_asan='(budget|cache_durability|cache_scheduler|crdt_access|keepalive|link_state|many_peers|member|mesh|mirror_search'
+slow_with_asan+='|move|nic_faults|no_memory|overload|receipts|recount|registry_failover|required|runner|service|stalls|stopped'
+slow_with_asan+='|striping|supervisor|topic_timers|tree)_ut|path_conformance_udp'
+slow_with_tsan='(bridge|cache_durability|cache_tiers|striping_threads)_ut|path_conformance_udp'
 
 # A phase is a preset, what to build there (- for nothing), and the arguments of ctest.
 declare -A phases=(
