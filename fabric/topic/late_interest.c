@@ -27,11 +27,9 @@ void weft__topic_late_on_interest(struct topic_core *core, struct topic_peer *pe
 		loss->first_interest_end_ns = topic_after(core->now_ns, core->grace_ns);
 }
 
-/* A host that was away again during its recovery has had less than topic_search_ns, so its bridge may not tell its sessions. */
+/* A host that has restarted again after an extension has had less than topic_search_ns, so its bridge may not tell its sessions. */
 void weft__topic_late_on_overdue(struct topic_core *core, struct topic_peer *peer)
 {
-	uint64_t age_ns = core->now_ns - peer->outage.ended_ns;
-
-	if (peer->zone == TOPIC_ZONE_HOSTS && !core->data_worker && age_ns < topic_search_ns(peer->liveness.grace_ns))
-		weft__topic_loss_notify(core, peer, age_ns, TOPIC_LOSS_ANY);
+	if (!core->data_worker && core->now_ns < peer->liveness.search_end_ns)
+		weft__topic_loss_notify(core, peer, core->now_ns - peer->outage.ended_ns, TOPIC_LOSS_ANY);
 }

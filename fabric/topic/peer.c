@@ -129,6 +129,7 @@ void weft__topic_peer_resync(struct topic_core *core, struct topic_peer *peer)
 static void set_deadline(struct topic_core *core, struct topic_peer *peer, uint64_t delay_ns)
 {
 	peer->liveness.deadline_ns = topic_after(core->now_ns, delay_ns);
+	peer->liveness.is_extended = false;
 	core->peers_deadline_ns = topic_min(core->peers_deadline_ns, peer->liveness.deadline_ns);
 	core->deadline_ns = topic_min(core->deadline_ns, peer->liveness.deadline_ns);
 }
@@ -212,21 +213,31 @@ static void restart_reader(struct topic_reader *reader, bool was_recovering)
 	reader->base = UINT64_MAX;
 }
 
+/* A deadline is extended only once, so that a host in a crash loop is given up. */
+static void allow_search(struct topic_core *core, struct topic_peer *host)
+{
+	uint64_t search_ns = topic_search_ns(host->liveness.grace_ns);
+
+	host->liveness.search_end_ns = topic_after(core->now_ns, search_ns);
+	if (host->liveness.is_extended || host->liveness.deadline_ns >= host->liveness.search_end_ns)
+		return;
+	set_deadline(core, host, search_ns);
+	host->liveness.is_extended = true;
+}
+
 void weft__topic_peer_resume(struct topic_core *core, struct topic_peer *peer, bool has_restarted)
 {
 	bool is_used = !weft_list_empty(&peer->interests), was_timed_out = topic_is_timed_out(peer);
 	bool was_recovering = topic_is_recovering(peer);
 	enum topic_recovery recovery = is_used ? TOPIC_RECOVERING : TOPIC_RECOVERED;
-	uint64_t search_ns = topic_search_ns(peer->liveness.grace_ns);
 
 	WEFT_ASSERT(topic_is_away(peer));
 	peer->liveness.expired_ns = 0;
 	weft__topic_confirmation_on_peer(core, peer);
 	if (was_timed_out)
 		set_deadline(core, peer, peer->liveness.grace_ns);
-	else if (has_restarted && !was_recovering && peer->zone == TOPIC_ZONE_HOSTS &&
-		 peer->liveness.deadline_ns < topic_after(core->now_ns, search_ns))
-		set_deadline(core, peer, search_ns);
+	if (has_restarted && peer->zone == TOPIC_ZONE_HOSTS)
+		allow_search(core, peer);
 	weft__topic_peer_set_state(peer, TOPIC_CONNECTED, has_restarted ? recovery : peer->state.recovery);
 	weft__topic_announce_reset(core, peer, has_restarted);
 	weft__topic_outage_on_resume(core, peer, has_restarted);

@@ -35,7 +35,9 @@ struct topic_peer_liveness {
 	uint64_t lost_ns;               /* when it was last connected */
 	uint64_t expired_ns;            /* when a host that is gone left the member table; 0: it has not */
 	unsigned int missed_heartbeats; /* since its last frame */
-	unsigned int resyncs; /* not 0: its link has lost frames, so offers are repeated as they are to hosts */
+	unsigned int resyncs;   /* not 0: its link has lost frames, so offers are repeated as they are to hosts */
+	uint64_t search_end_ns; /* of a host: topic_search_ns after its last restart */
+	bool is_extended;       /* deadline_ns has been put off for such a search */
 };
 
 /* peer.c: what its last status has said. */

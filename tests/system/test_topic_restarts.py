@@ -121,26 +121,40 @@ def test_a_host_without_a_marker_gets_a_notice(cluster, network, outage):
     assert received(bystander) == ["later"]
 
 
-@pytest.mark.parametrize("restarts", [1, 2])
-def test_a_program_that_is_briefly_stopped_after_a_slow_restart_misses_nothing_silently(cluster, restarts):
+@pytest.mark.parametrize("starts", [[8], [0, 8], [8, 12]], ids=["slow", "fast-then-slow", "slow-twice"])
+def test_a_program_that_is_briefly_stopped_after_a_slow_restart_misses_nothing_silently(cluster, starts):
     first, _, third = cluster.up(3, "--grace", "10s")
     subscriber = subscribe(third, "t", "--json", "--sync")
     time.sleep(6)  # or it counts as opened during the outage
     subscriber.popen.send_signal(signal.SIGSTOP)
-    cluster.kill(third)
     killed = time.monotonic()
-    if restarts == 2:
-        cluster.start(third).expect("weftd is ready")
+    for seconds in starts:
         cluster.kill(third)
-    time.sleep(max(0, killed + 8 - time.monotonic()))
-    cluster.start(third)
-    time.sleep(3.5)  # which is past the grace time, but less than half of it
+        time.sleep(max(0, killed + seconds - time.monotonic()))
+        cluster.start(third)
+        third.await_cluster()
+    time.sleep(max(0, killed + starts[-1] + 3.5 - time.monotonic()))  # past the grace time, but not half of it
     publisher = publish(first, "t")
     publisher.finish(1, 3)
     time.sleep(0.5)  # in which a publisher that did not wait would end
     subscriber.popen.send_signal(signal.SIGCONT)
     assert publisher.wait() == 0
     eventually(lambda: received(subscriber) == ["1", "2", "3"] or None in received(subscriber), "messages or a report")
+
+
+def test_restarts_with_a_stopped_program_cause_no_notice_for_others(cluster):
+    first, _, third = cluster.up(3, "--grace", "10s")
+    stopped, running = (subscribe(third, topic, "--json", "--sync") for topic in ("other", "t"))
+    stopped.popen.send_signal(signal.SIGSTOP)
+    cluster.restart(third, how=signal.SIGKILL)
+    time.sleep(11)  # until the other hosts have given up the stopped program
+    cluster.kill(third)
+    time.sleep(5)
+    cluster.start(third).expect("weftd is ready")
+    time.sleep(7)  # the same again
+    first.run("weft", "pub", "--wait", 1, "t", input="later\n")
+    running.expect("later")
+    assert received(running) == ["later"]
 
 
 def test_a_publisher_without_subscribers_succeeds_while_weftd_waits(cluster):
