@@ -116,6 +116,8 @@ static void close_beyond(enum outage outage, unsigned int host)
 	await_publisher(GRACE_STEPS + 1000);
 	CU_ASSERT(has_failed());
 	step(2000);
+	/* These bridges are ready at once, so the new one may learn of the closed publisher before it knows the subscriptions. */
+	sinks[1].expects_notice = sinks[2].expects_notice = outage == RESTART && host == 0;
 	end(outage, host);
 	step(1000);
 	if (host == 0) { /* nobody else has seen those messages */
