@@ -53,6 +53,22 @@ static void set_time(const char *path, uint64_t time_ns)
 
 /* ---- whose interest is outdated ---- */
 
+/* Before its first interest, a host may have subscriptions of any age. If it stays reachable and silent it has none, so the timer saves again. */
+static bool awaits_first_interest(struct topic_host *host, bool is_in_touch)
+{
+	struct topic_endpoint *endpoint = host->table->endpoint;
+	const struct topic_core *core = &endpoint->core;
+
+	if (!topic_is_first_interest(core, &host->peer) || !topic_have_publishers_run(core))
+		return false;
+	if (!is_in_touch || host->queried_ns)
+		return true;
+	if (core->now_ns - host->peer.loss.added_ns >= TOPIC_DETECTION_NS)
+		return false;
+	weft_timer_set(endpoint->worker, &endpoint->bridge->markers.timer, core->now_ns + TOPIC_DETECTION_NS);
+	return true;
+}
+
 /* A host that is connected gets its notices at once, so only those that wait for a probe are saved. */
 void weft__topic_interest_save(struct topic_host *host)
 {
@@ -66,8 +82,10 @@ void weft__topic_interest_save(struct topic_host *host)
 	if (!core->losses.on_activity || !core->losses.published || host->marker == TOPIC_MARKER_UNKNOWN ||
 	    peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN)
 		return;
-	if (!is_in_touch || (peer->loss.is_due &&
-			     (host->saved_interest == TOPIC_SAVED_OUTDATED || peer->loss.notice.span_ns != WEFT_NEVER)))
+	if (awaits_first_interest(host, is_in_touch))
+		age_ns = INT64_MAX;
+	else if (!is_in_touch || (peer->loss.is_due && (host->saved_interest == TOPIC_SAVED_OUTDATED ||
+							peer->loss.notice.span_ns != WEFT_NEVER)))
 		age_ns = topic_min(weft__topic_loss_unreported_age(core, peer), INT64_MAX);
 	if (age_ns ? host->saved_interest == TOPIC_SAVED_OUTDATED && age_ns <= core->now_ns - host->outdated_ns
 		   : host->saved_interest == lossless)

@@ -98,10 +98,14 @@ def test_a_host_that_returns_after_the_wait_gets_a_notice(cluster, network, rest
     eventually(lambda: markers(first) == [MARKER_OF_H3], "the marker")
 
 
+@pytest.mark.parametrize("restarts_again, has_published", [(False, False), (True, False), (True, True)],
+                         ids=["one-restart", "two-restarts", "two-restarts-with-interest-marker"])
 @pytest.mark.parametrize("outage", ["partition", "restart"])
-def test_a_host_without_a_marker_gets_a_notice(cluster, network, outage):
+def test_a_host_without_a_marker_gets_a_notice(cluster, network, outage, restarts_again, has_published):
     first, second, third = cluster.up(3)
     subscriber, bystander = (subscribe(third, topic, "--json", "--sync") for topic in ("t", "other"))
+    if has_published:
+        first.run("weft", "pub", "x", input="unread\n")
     time.sleep(6)  # or it counts as opened during the outage
     cluster.kill(first)
     (data_dir(first) / MARKER_OF_H3).unlink()  # as after an upgrade
@@ -111,6 +115,8 @@ def test_a_host_without_a_marker_gets_a_notice(cluster, network, outage):
         network.block((first, third), (second, third))
     cluster.start(first).expect("weftd is ready")
     first.run("weft", "pub", "t", input="1\n")
+    if restarts_again:
+        cluster.restart(first, how=signal.SIGKILL)
     if outage == "restart":
         cluster.start(third)
     else:
