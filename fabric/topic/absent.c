@@ -54,16 +54,17 @@ static void set_time(const char *path, uint64_t time_ns)
 /* ---- whose interest is outdated ---- */
 
 /* Before its first interest, a host may have subscriptions of any age. If it stays reachable and silent it has none, so the timer saves again. */
-static bool awaits_first_interest(struct topic_host *host, bool is_in_touch)
+static bool awaits_first_interest(struct topic_host *host)
 {
 	struct topic_endpoint *endpoint = host->table->endpoint;
 	const struct topic_core *core = &endpoint->core;
+	const struct topic_peer *peer = &host->peer;
 
-	if (!topic_is_first_interest(core, &host->peer) || !topic_have_publishers_run(core))
+	if (!topic_is_first_interest(core, peer) || !topic_have_publishers_run(core))
 		return false;
-	if (!is_in_touch || host->queried_ns)
+	if (topic_is_away(peer) || host->queried_ns)
 		return true;
-	if (core->now_ns - host->peer.loss.added_ns >= TOPIC_DETECTION_NS)
+	if (core->now_ns - topic_max(peer->loss.added_ns, peer->outage.ended_ns) >= TOPIC_DETECTION_NS)
 		return false;
 	weft_timer_set(endpoint->worker, &endpoint->bridge->markers.timer, core->now_ns + TOPIC_DETECTION_NS);
 	return true;
@@ -82,7 +83,7 @@ void weft__topic_interest_save(struct topic_host *host)
 	if (!core->losses.on_activity || !core->losses.published || host->marker == TOPIC_MARKER_UNKNOWN ||
 	    peer->loss.interest_state == TOPIC_INTEREST_UNKNOWN)
 		return;
-	if (awaits_first_interest(host, is_in_touch))
+	if (awaits_first_interest(host))
 		age_ns = INT64_MAX;
 	else if (!is_in_touch || (peer->loss.is_due && (host->saved_interest == TOPIC_SAVED_OUTDATED ||
 							peer->loss.notice.span_ns != WEFT_NEVER)))

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.full
 
 WAIT_SECONDS = 4  # of a starting weftd for a host that had subscribers
 MARKER_OF_H3 = "had-subscribers-1-0a94d4dd70cd4e35"  # later versions must read this name
+ALL_AGES = 2  # the time of an interest marker if publishers may have missed any subscription
 
 
 def data_dir(host):
@@ -125,6 +126,41 @@ def test_a_host_without_a_marker_gets_a_notice(cluster, network, outage, restart
     first.run("weft", "pub", "--wait", 1, "other", input="later\n")
     bystander.expect("later")
     assert received(bystander) == ["later"]
+
+
+@pytest.mark.parametrize("delay", [0.15, 0.25])
+def test_an_unreachable_host_that_still_counts_as_alive_gets_a_notice_after_two_restarts(cluster, network, delay):
+    first, *others, far = cluster.up(6)
+    subscriber = subscribe(far, "t", "--json", "--sync")
+    time.sleep(6)  # or it counts as opened during the outage
+    cluster.kill(first)
+    (data_dir(first) / markers(first)[0]).unlink()
+    member = cluster.start(first)
+    time.sleep(delay)  # in which weftd may learn of the host, but not of its subscriber
+    network.block(*((host, far) for host in (first, *others)))
+    member.expect("weftd is ready")
+    first.run("weft", "pub", "t", input="1\n", check=False)
+    cluster.restart(first, how=signal.SIGKILL)
+    network.block()
+    eventually(lambda: received(subscriber), "the message or a report")
+
+
+def test_a_rolling_restart_of_hosts_without_subscribers_causes_no_later_notice(cluster):
+    first, *others = cluster.up(6)  # more than a starting weftd queries
+    cluster.restart(first)
+    first.run("weft", "pub", "t", input="unread\n")
+    time.sleep(7)  # or the publisher counts as ended during the restarts
+    for host in others:
+        cluster.restart(host)
+    eventually(lambda: all(path.stat().st_mtime != ALL_AGES for path in data_dir(first).glob("had-interest-*")),
+               "current interest markers")
+    cluster.stop(first)
+    subscribers = [subscribe(host, "t", "--json") for host in others]
+    cluster.start(first).expect("weftd is ready")
+    first.run("weft", "pub", "--wait", len(others), "t", input="later\n")
+    for subscriber in subscribers:
+        subscriber.expect("later")
+        assert received(subscriber) == ["later"]
 
 
 @pytest.mark.parametrize("starts", [[8], [0, 8], [8, 12]], ids=["slow", "fast-then-slow", "slow-twice"])
