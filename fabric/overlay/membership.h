@@ -71,6 +71,8 @@ void weft__membership_each_link_state_peer(const struct weft__membership *member
 					   void (*visit)(uint64_t id, uint64_t *sent_change, void *user), void *user);
 /* The probe interval, as the size of the cluster and local health stretch it. */
 uint64_t weft__membership_round_ns(const struct weft__membership *membership);
+/* How long a member can be unreachable before this one learns of its death, even with poor local health. */
+uint64_t weft__membership_detection_ns(const struct weft__membership *membership);
 /* Whether local health is poor. Silence then says little about a peer, and trying other peers would only add to the load. */
 bool weft__membership_is_overloaded(const struct weft__membership *membership);
 /* The last stall that made a round at least half a second late, or zeros. It may have begun up to a round later. */

@@ -64,9 +64,9 @@ static bool awaits_first_interest(struct topic_host *host)
 		return false;
 	if (topic_is_away(peer) || host->queried_ns)
 		return true;
-	if (core->now_ns - topic_max(peer->loss.added_ns, peer->outage.ended_ns) >= TOPIC_DETECTION_NS)
+	if (core->now_ns - topic_max(peer->loss.added_ns, peer->outage.ended_ns) >= topic_detection_ns(core))
 		return false;
-	weft_timer_set(endpoint->worker, &endpoint->bridge->markers.timer, core->now_ns + TOPIC_DETECTION_NS);
+	weft_timer_set(endpoint->worker, &endpoint->bridge->markers.timer, core->now_ns + topic_detection_ns(core));
 	return true;
 }
 

@@ -138,10 +138,14 @@ static void note_own_zone(const struct weft_overlay_member *member, void *user)
 static void on_member(const struct weft_overlay_member *member, void *user)
 {
 	struct weft_topic_bridge *bridge = user;
+	struct topic_losses *losses = &bridge->endpoint.core.losses;
 	struct topic_host *host;
 
 	if (member->id == bridge->own_id)
 		return;
+	/* It never shrinks, because the deaths of a partition make the cluster smaller before the last is reported. */
+	losses->detection_ns = topic_max(losses->detection_ns,
+					 weft__membership_detection_ns(bridge->mesh->overlay.membership));
 	weft__topic_stall_check(bridge);
 	weft__topic_shards_member(bridge, member);
 	weft__topic_hosts_update(&bridge->hosts, member);

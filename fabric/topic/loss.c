@@ -347,7 +347,7 @@ void weft__topic_loss_on_suspend(const struct topic_core *core, struct topic_pee
 		return;
 	/* The subscriptions that it has announced need no notice. */
 	peer->loss.current_ns = topic_max(peer->loss.current_ns,
-					  core->now_ns - topic_min(core->now_ns, TOPIC_DETECTION_NS));
+					  core->now_ns - topic_min(core->now_ns, topic_detection_ns(core)));
 	peer->loss.interest_state = TOPIC_INTEREST_OUTDATED;
 }
 

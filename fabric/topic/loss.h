@@ -15,7 +15,13 @@
 #include <weft_internal/replay_topics.h>
 
 #define TOPIC_LOSS_ANY UINT64_MAX               /* the filter of unknown topics */
-#define TOPIC_DETECTION_NS UINT64_C(5000000000) /* how long a host may be cut off before it counts as unreachable */
+#define TOPIC_DETECTION_NS UINT64_C(5000000000) /* topic_detection_ns with the default probe interval */
+
+/* Of a bridge: how long a host may be cut off before it counts as unreachable. */
+static inline uint64_t topic_detection_ns(const struct topic_core *core)
+{
+	return topic_max(core->losses.detection_ns, TOPIC_DETECTION_NS);
+}
 
 /* Whether the last message of a stream that is published here is older than the bridge's latest outage. */
 static inline bool topic_loss_predates_outage(const struct topic_stream *stream, const struct topic_peer *bridge)

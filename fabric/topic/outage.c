@@ -18,7 +18,7 @@ void weft__topic_outage_on_resume(struct topic_core *core, struct topic_peer *pe
 	struct topic_peer_outage *outage = &peer->outage;
 
 	/* After a brief return, the host may not have heard of the previous outage. */
-	if (!outage->patterns || peer->loss.suspended_ns > outage->ended_ns + TOPIC_DETECTION_NS)
+	if (!outage->patterns || peer->loss.suspended_ns > outage->ended_ns + topic_detection_ns(core))
 		outage->began_ns = peer->loss.suspended_ns;
 	outage->ended_ns = core->now_ns;
 	outage->patterns = 0;
@@ -26,7 +26,7 @@ void weft__topic_outage_on_resume(struct topic_core *core, struct topic_peer *pe
 		return;
 	for (unsigned int bit = 0; bit < TOPIC_FILTER_BITS; bit++)
 		if (core->losses.subscribed_ns[bit] &&
-		    core->losses.subscribed_ns[bit] + TOPIC_DETECTION_NS > outage->began_ns)
+		    core->losses.subscribed_ns[bit] + topic_detection_ns(core) > outage->began_ns)
 			outage->patterns |= UINT64_C(1) << bit;
 	if (outage->patterns)
 		topic_request(core, peer, TOPIC_DUE_STATUS);
@@ -47,7 +47,7 @@ void weft__topic_outage_receive(struct topic_core *core, struct topic_peer *peer
 	uint64_t id = weft__decode_uint(&in, 8), age_ns = weft__decode_uint(&in, 8);
 	uint64_t end_age_ns = weft__decode_uint(&in, 8), filter = weft__decode_uint(&in, 8);
 	/* A subscription from before the detection is known if the host has sent its interest since. */
-	uint64_t unheard_ns = topic_min(age_ns + TOPIC_DETECTION_NS, core->now_ns - peer->loss.current_ns);
+	uint64_t unheard_ns = topic_min(age_ns + topic_detection_ns(core), core->now_ns - peer->loss.current_ns);
 
 	if (in.failed || age_ns > INT64_MAX || peer->zone != TOPIC_ZONE_HOSTS || id == peer->outage.received_id)
 		return;

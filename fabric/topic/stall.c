@@ -8,12 +8,17 @@
 #include "topic/bridge.h"
 #include "topic/loss.h"
 
-#define MARGIN_NS UINT64_C(1000000000)     /* for the delay of a frame */
-#define RECONNECT_NS UINT64_C(15000000000) /* for a host that has declared this one dead */
+#define MARGIN_NS UINT64_C(1000000000) /* for the delay of a frame */
 
-static void note_stall(struct topic_peer *host, struct weft__membership_stall stall, uint64_t previous_end_ns)
+/* By then, a host that has declared this one dead during the last stall has reconnected. */
+static uint64_t reconnect_deadline_ns(const struct topic_core *core)
 {
-	bool is_unheard = stall.began_ns < previous_end_ns + RECONNECT_NS && host->loss.current_ns < previous_end_ns;
+	return core->stall.ended_ns + 3 * topic_detection_ns(core);
+}
+
+static void note_stall(const struct topic_core *core, struct topic_peer *host, struct weft__membership_stall stall)
+{
+	bool is_unheard = stall.began_ns < reconnect_deadline_ns(core) && host->loss.current_ns < core->stall.ended_ns;
 
 	host->stall.notified = 0;
 	if (!is_unheard || !host->stall.began_ns)
@@ -32,7 +37,7 @@ void weft__topic_stall_check(struct weft_topic_bridge *bridge)
 		return;
 	WEFT_LIST_FOR_EACH(at, &core->peers)
 		if (TOPIC_PEER(at)->zone == TOPIC_ZONE_HOSTS)
-			note_stall(TOPIC_PEER(at), stall, core->stall.ended_ns);
+			note_stall(core, TOPIC_PEER(at), stall);
 	WEFT_LIST_FOR_EACH(at, &bridge->endpoint.connections)
 		CONNECTION(at)->peer.stall.has_ended = CONNECTION(at)->watch.fd < 0 || !is_alive(CONNECTION(at));
 	core->stall = (struct topic_stall){stall.began_ns, stall.ended_ns};
@@ -54,8 +59,7 @@ void weft__topic_stall_on_pattern(struct topic_core *core, struct topic_peer *pe
 {
 	uint64_t since_ns = topic_max(peer->stall.began_ns, core->losses.restarted_ns), filter, closed = 0;
 
-	if (!peer->stall.began_ns || core->now_ns >= core->stall.ended_ns + RECONNECT_NS ||
-	    weft__is_replay_topic(pattern))
+	if (!peer->stall.began_ns || core->now_ns >= reconnect_deadline_ns(core) || weft__is_replay_topic(pattern))
 		return;
 	filter = weft__topic_loss_filter(pattern);
 	peer->stall.patterns |= filter;

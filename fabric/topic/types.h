@@ -386,13 +386,13 @@ struct topic_notice {
 
 /* loss.c */
 struct topic_losses {
-	uint64_t joined_ns; /* of a session: from when on a bridge was ready; WEFT_NEVER: it has met none */
-	uint64_t
-		published; /* the filter of the topics that have had a message in this session, or on this bridge's host */
+	uint64_t joined_ns;  /* of a session: from when on a bridge was ready; WEFT_NEVER: it has met none */
+	uint64_t published;  /* the filter of the topics that have had a message in this session or on this host */
 	bool leaves_markers; /* of a session */
 	/* Of a bridge. */
 	uint64_t held_until_ns; /* the grace time after its first session; WEFT_NEVER: it has had none */
 	uint64_t restarted_ns;  /* the closed_ns of its predecessors' publishers */
+	uint64_t detection_ns;  /* the failure detector's bound; read it with topic_detection_ns */
 	bool has_new_session;
 	struct topic_notice for_sessions, for_hosts;  /* the newest, for the peers that it has yet to find */
 	uint64_t subscribed_ns[TOPIC_FILTER_BITS];    /* when this host last gained a pattern, for each bit, or 0 */

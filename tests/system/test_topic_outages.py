@@ -366,3 +366,18 @@ def test_a_hang_in_which_no_publisher_ends_causes_no_notice(cluster):
     time.sleep(2)  # until weftd counts the subscription as known to all sessions
     first.run("weft", "pub", "t.unread", input="later\n")
     assert_no_report(first, "t", subscriber)
+
+
+@pytest.mark.parametrize("probe_interval", ["100ms", "1s", "2s"])
+def test_a_subscription_from_before_a_partition_is_detected_gets_a_notice(cluster, network, probe_interval):
+    first, second, third = cluster.up(3, "--probe-interval", probe_interval)
+    network.block((first, third), (second, third))
+    subscriber, bystander = (subscribe(third, topic, "--json") for topic in ("t", "other"))
+    first.run("weft", "pub", "t", input="1\n")
+    await_states([first], {"h1": "alive", "h2": "alive", "h3": "dead"})
+    network.block()
+    eventually(lambda: subscriber.stdout, "the notice")
+    first.run("weft", "pub", "--wait", 1, "other", input="later\n")
+    bystander.expect("later")
+    assert json.loads(subscriber.stdout.split("\n")[0]) == NOTICE
+    assert len(bystander.stdout.splitlines()) == 1

@@ -128,9 +128,11 @@ def test_a_host_without_a_marker_gets_a_notice(cluster, network, outage, restart
     assert received(bystander) == ["later"]
 
 
-@pytest.mark.parametrize("delay", [0.15, 0.25])
-def test_an_unreachable_host_that_still_counts_as_alive_gets_a_notice_after_two_restarts(cluster, network, delay):
-    first, *others, far = cluster.up(6)
+@pytest.mark.parametrize("delay, probe_interval, seconds_alive",
+                         [(0.15, "100ms", 0), (0.25, "100ms", 0), (0.2, "1s", 5.5)])
+def test_an_unreachable_host_that_still_counts_as_alive_gets_a_notice_after_two_restarts(
+        cluster, network, delay, probe_interval, seconds_alive):
+    first, *others, far = cluster.up(6, "--probe-interval", probe_interval)
     subscriber = subscribe(far, "t", "--json", "--sync")
     time.sleep(6)  # or it counts as opened during the outage
     cluster.kill(first)
@@ -140,6 +142,7 @@ def test_an_unreachable_host_that_still_counts_as_alive_gets_a_notice_after_two_
     network.block(*((host, far) for host in (first, *others)))
     member.expect("weftd is ready")
     first.run("weft", "pub", "t", input="1\n", check=False)
+    time.sleep(seconds_alive)
     cluster.restart(first, how=signal.SIGKILL)
     network.block()
     eventually(lambda: received(subscriber), "the message or a report")

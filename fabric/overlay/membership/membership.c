@@ -4,6 +4,8 @@
  */
 #include "overlay/membership/state.h"
 
+/* A death takes 7 rounds, poor health makes them four times as long, and gossip adds some. */
+#define DETECTION_ROUNDS 50
 #define PROBE_INTERVAL_NS (100 * OVERLAY_MS)
 #define PROBE_INTERVAL_MIN_NS OVERLAY_MS
 #define PROBE_INTERVAL_MAX_NS (60 * OVERLAY_SECOND)
@@ -127,17 +129,20 @@ static void check_stall(struct weft__membership *m)
 	weft__members_forget(m);
 }
 
-/*
- * Up to 32 members the interval is the configured one. Each doubling beyond that adds half of it. Poor local health
- * stretches it too, so that an overloaded member both waits longer and sends less.
- */
-static uint64_t scaled_interval(const struct weft__membership *m)
+/* Up to 32 members the interval is the configured one. Each doubling beyond that adds half of it. */
+static uint64_t healthy_interval(const struct weft__membership *m)
 {
 	unsigned int halves = 2;
 
 	for (unsigned int count = live_count(m); count >= 2 * OVERLAY_SMALL_MEMBERS; count /= 2)
 		halves++;
-	return m->opts.probe_interval_ns * halves / 2 * (1 + m->health / HEALTH_STEP);
+	return m->opts.probe_interval_ns * halves / 2;
+}
+
+/* Poor local health stretches the interval, so that an overloaded member both waits longer and sends less. */
+static uint64_t scaled_interval(const struct weft__membership *m)
+{
+	return healthy_interval(m) * (1 + m->health / HEALTH_STEP);
 }
 
 static void run_round(struct weft__membership *m)
@@ -279,6 +284,11 @@ void weft__membership_each_link_state_peer(const struct weft__membership *m,
 uint64_t weft__membership_round_ns(const struct weft__membership *m)
 {
 	return m->interval_ns;
+}
+
+uint64_t weft__membership_detection_ns(const struct weft__membership *m)
+{
+	return DETECTION_ROUNDS * healthy_interval(m);
 }
 
 bool weft__membership_is_overloaded(const struct weft__membership *m)
