@@ -66,12 +66,14 @@ static inline struct topic_storage topic_storage_share(struct topic_storage stor
 	return storage;
 }
 
+/* The copy begins a cache line, because a store that crosses a page boundary halves the rate of short messages. */
 static inline void topic_align_message(struct topic_subscription *subscription)
 {
+	uint8_t *copy = subscription->small + (-(uintptr_t)subscription->small & (WEFT_CACHE_LINE - 1));
 	size_t len_bytes = subscription->message.len_bytes;
 
 	__asm__("" : "+r"(len_bytes)); /* if gcc knows the bound, it uses `rep movs`, which is slow to start */
-	subscription->message.data = memcpy(subscription->small, subscription->message.data, len_bytes);
+	subscription->message.data = memcpy(copy, subscription->message.data, len_bytes);
 }
 
 #endif

@@ -176,7 +176,7 @@ struct topic_subscription {
 	struct topic_storage storage; /* of its data, because the queue moves on while the application reads it */
 	uint64_t topic_of;            /* the stream whose name is in topic */
 	char pattern[WEFT_TOPIC_NAME_MAX + 1], topic[WEFT_TOPIC_NAME_MAX + 1];
-	_Alignas(16) uint8_t small[TOPIC_SMALL_MAX_BYTES]; /* its data, unless is_in_place */
+	uint8_t small[WEFT_CACHE_LINE + TOPIC_SMALL_MAX_BYTES]; /* its data, from a cache line on, unless is_in_place */
 };
 
 /* The process of the slowest blocking subscriber. */
