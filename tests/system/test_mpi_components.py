@@ -154,3 +154,15 @@ def test_udp_uses_the_interface_that_the_site_has_set_for_tcp(network, program, 
     env = {**settings(hosts[0]), "HOME": str(network.directory), "WEFT_CONNECT_TIMEOUT": "10s"}
     done = hosts[0].run(*mpirun(hosts, program, "sums", options=options), env=env)
     assert all(f"listen udp:{host.address}:" in done.stderr for host in hosts)
+
+
+@pytest.mark.full
+def test_a_message_that_overtakes_the_launchers_barrier_waits_for_mpi_init(network, scratch):
+    hosts, program = (network.host(), network.host()), scratch / "mpi_early_message"
+    pmix = shlex.split(subprocess.check_output(["pkg-config", "--cflags", "--libs", "pmix"], text=True))
+    subprocess.run(["mpicc.openmpi", "-o", program, SOURCE / "tests/system/programs/mpi_early_message.c", *pmix],
+                   check=True)
+    env = {**settings(hosts[0]), "OMPI_MCA_async_mpi_init": "1", "OMPI_MCA_pmix_base_collect_data": "0"}
+    done = hosts[0].run(*mpirun(hosts, "sh", "-c", 'OMPI_MCA_pmix_base_async_modex=$PMIX_RANK exec "$0"', program),
+                        env=env)
+    assert done.stdout == "received 42\n" and counters(done.stderr)["network_peers"] == 2

@@ -226,7 +226,8 @@ static void open_node(const char *listen, bool takes_fastest)
 		      &(struct epoll_event){.events = EPOLLIN}) < 0)
 		wompi_abort("epoll_ctl: %m");
 	wompi.state = WOMPI_OPEN;
-	opal_progress_register(wompi_progress);
+	if (wompi.is_selected)
+		opal_progress_register(wompi_progress);
 }
 
 void wompi_need_node(void)
