@@ -98,13 +98,7 @@ static int add_procs(mca_btl_base_module_t *btl, size_t count, opal_proc_t **pro
 	(void)btl;
 	wmpi_fix_buffered_sends((void *)&mca_pml.pml_isend_init);
 	wompi_watch_communicators();
-	/*
-	 * A peer can send before ob1 has its handlers, if the launcher's barrier lets it pass early. Until now only the progress thread
-	 * has polled, and it stores such messages.
-	 */
-	if (!wompi.is_selected && wompi.state == WOMPI_OPEN)
-		opal_progress_register(wompi_progress);
-	wompi.is_selected = true;
+	wompi_select();
 	for (size_t i = 0; i < count; i++) {
 		if (procs[i] == opal_proc_local_get() || shares_memory(procs[i]))
 			continue;
