@@ -21,10 +21,13 @@ def mpi_env(host, *options, env=None, **keywords):
                     **keywords)
 
 
+def open_mpi_version(launcher="mpirun.openmpi"):
+    return subprocess.run([launcher, "--version"], capture_output=True, text=True).stdout.split(")")[1].split()[0]
+
+
 def has_components(launcher="mpirun.openmpi"):
     """Whether the build has weft's components for that Open MPI."""
-    version = subprocess.run([launcher, "--version"], capture_output=True, text=True).stdout.split(")")[1].split()[0]
-    return (BUILD / "weft-openmpi" / version / "mca_btl_weft.so").exists()
+    return (BUILD / "weft-openmpi" / open_mpi_version(launcher) / "mca_btl_weft.so").exists()
 
 
 @pytest.fixture(name="path", params=["components", pytest.param("provider", marks=pytest.mark.full)])

@@ -8,7 +8,8 @@ import subprocess
 import pytest
 
 from harness import SOURCE, eventually
-from mpi_helpers import counters, has_components, mpi_env, mpirun, scenes_fixture, settings  # noqa: F401
+from mpi_helpers import (counters, has_components, mpi_env, mpirun, open_mpi_version, scenes_fixture,  # noqa: F401
+                         settings)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -166,3 +167,12 @@ def test_a_message_that_overtakes_the_launchers_barrier_waits_for_mpi_init(netwo
     done = hosts[0].run(*mpirun(hosts, "sh", "-c", 'OMPI_MCA_pmix_base_async_modex=$PMIX_RANK exec "$0"', program),
                         env=env)
     assert done.stdout == "received 42\n" and counters(done.stderr)["network_peers"] == 2
+
+
+if shutil.which("mpirun.openmpi") and int(open_mpi_version().split(".")[0]) >= 5:  # older versions have no sessions
+    @pytest.mark.full
+    def test_a_session_communicates_without_mpi_init(network, scratch):
+        hosts, program = (network.host(), network.host()), scratch / "mpi_session"
+        subprocess.run(["mpicc.openmpi", "-o", program, SOURCE / "tests/system/programs/mpi_session.c"], check=True)
+        done = hosts[0].run(*mpirun(hosts, program), env=settings(hosts[0]))
+        assert done.stdout == "sum 42\n" * 2 and counters(done.stderr)["network_peers"] == 2

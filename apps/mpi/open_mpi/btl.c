@@ -98,7 +98,7 @@ static int add_procs(mca_btl_base_module_t *btl, size_t count, opal_proc_t **pro
 	(void)btl;
 	wmpi_fix_buffered_sends((void *)&mca_pml.pml_isend_init);
 	wompi_watch_communicators();
-	wompi_select();
+	wompi.is_selected = true;
 	for (size_t i = 0; i < count; i++) {
 		if (procs[i] == opal_proc_local_get() || shares_memory(procs[i]))
 			continue;

@@ -226,19 +226,7 @@ static void open_node(const char *listen, bool takes_fastest)
 		      &(struct epoll_event){.events = EPOLLIN}) < 0)
 		wompi_abort("epoll_ctl: %m");
 	wompi.state = WOMPI_OPEN;
-	if (wompi.is_selected)
-		opal_progress_register(wompi_progress);
-}
-
-void wompi_select(void)
-{
-	/*
-	 * A peer can send before ob1 has its handlers, if the launcher's barrier lets it pass early. Until now only the progress thread
-	 * has polled, and it stores such messages.
-	 */
-	if (!wompi.is_selected && wompi.state == WOMPI_OPEN)
-		opal_progress_register(wompi_progress);
-	wompi.is_selected = true;
+	opal_progress_register(wompi_progress);
 }
 
 void wompi_need_node(void)

@@ -5,6 +5,9 @@
  */
 #include "transport.h"
 
+#include <ompi/communicator/communicator.h>
+#include <ompi/runtime/mpiruntime.h>
+
 #define MS UINT64_C(1000000)
 
 struct wompi_stored {
@@ -94,11 +97,23 @@ static WOMPI_RARE int run_tasks(void)
 	return count;
 }
 
+/*
+ * A peer can send while this rank waits in a fence of MPI_Init, before ob1 has its handlers and its state for MPI_COMM_WORLD.
+ * Until then only the progress thread polls, and it stores such messages. A program with MPI sessions may never call MPI_Init.
+ */
+static inline bool is_pml_ready(void)
+{
+	return wompi.is_selected &&
+	       (ompi_mpi_comm_world.comm.c_pml_comm || ompi_mpi_state != OMPI_MPI_STATE_INIT_STARTED);
+}
+
 int wompi_progress(void)
 {
 	bool has_threads = opal_using_threads();
 	unsigned int count;
 
+	if (WEFT_UNLIKELY(!is_pml_ready()))
+		return 0;
 	/* A poll would invalidate the message that Open MPI is handling, or keep a thread that wants to send waiting. */
 	if (has_threads ? atomic_load_explicit(&wompi.progress.contenders, memory_order_relaxed)
 			: wompi.is_polling_directly)

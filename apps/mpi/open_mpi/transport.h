@@ -153,8 +153,6 @@ extern const struct weft__progress_ops wompi_progress_ops;
 weft_rx_fn wompi_on_message;
 /* Polls, and runs the tasks. Returns how much it did. Outside wompi_enter. */
 int wompi_progress(void);
-/* The PML has given the BTL processes, so Open MPI may poll from now on. */
-void wompi_select(void);
 /* Polls for the application, and leaves the tasks for later. */
 void wompi_poll(void);
 

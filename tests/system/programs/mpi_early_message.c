@@ -6,6 +6,9 @@
 #include <pmix.h>
 #include <stdio.h>
 
+#define INIT_FENCES \
+	(OMPI_MAJOR_VERSION >= 5 ? 2 : 1) /* Open MPI 5 has one for its instance and one for MPI_COMM_WORLD */
+
 int main(void)
 {
 	int rank, value = 0, has_message;
@@ -18,8 +21,9 @@ int main(void)
 		MPI_Send(&(int){42}, 1, MPI_INT, 0, 0, MPI_COMM_WORLD);
 		while (MPI_Wtime() < until)
 			MPI_Iprobe(0, 0, MPI_COMM_WORLD, &has_message, MPI_STATUS_IGNORE);
-		if (PMIx_Fence(NULL, 0, NULL, 0) != PMIX_SUCCESS)
-			return 1;
+		for (int i = 0; i < INIT_FENCES; i++)
+			if (PMIx_Fence(NULL, 0, NULL, 0) != PMIX_SUCCESS)
+				return 1;
 	} else {
 		MPI_Recv(&value, 1, MPI_INT, 1, 0, MPI_COMM_WORLD, MPI_STATUS_IGNORE);
 		printf("received %d\n", value);
