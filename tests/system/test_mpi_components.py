@@ -171,8 +171,18 @@ def test_a_message_that_overtakes_the_launchers_barrier_waits_for_mpi_init(netwo
 
 if shutil.which("mpirun.openmpi") and int(open_mpi_version().split(".")[0]) >= 5:  # older versions have no sessions
     @pytest.mark.full
-    def test_a_session_communicates_without_mpi_init(network, scratch):
+    @pytest.mark.parametrize("arguments", [(), ("init",)], ids=["without", "during"])
+    def test_a_session_communicates_without_and_during_mpi_init(network, scratch, arguments):
         hosts, program = (network.host(), network.host()), scratch / "mpi_session"
         subprocess.run(["mpicc.openmpi", "-o", program, SOURCE / "tests/system/programs/mpi_session.c"], check=True)
-        done = hosts[0].run(*mpirun(hosts, program), env=settings(hosts[0]))
-        assert done.stdout == "sum 42\n" * 2 and counters(done.stderr)["network_peers"] == 2
+        done = hosts[0].run(*mpirun(hosts, program, *arguments), env=settings(hosts[0]))
+        assert done.stdout == "received 42\n" and counters(done.stderr)["network_peers"] == 2
+else:  # version 5 opens no BTL beside UCX, so weft's windows decline
+    @pytest.mark.full
+    def test_wefts_windows_complete_requests_beside_another_pml(network, scratch):
+        hosts, program = (network.host(), network.host()), scratch / "mpi_windows"
+        subprocess.run(["mpicc.openmpi", "-o", program, SOURCE / "tests/system/programs/mpi_windows.c"], check=True)
+        choice = {"pml": "ucx", "pml_ucx_tls": "any", "pml_ucx_devices": "any", "osc": "weft,sm"}
+        env = {**settings(hosts[0]), **{f"OMPI_MCA_{name}": value for name, value in choice.items()}}
+        done = hosts[0].run(*mpirun(hosts, program), env=env)
+        assert done.stdout.count("done\n") == 2 and counters(done.stderr)["network_peers"] == 2

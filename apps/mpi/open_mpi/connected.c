@@ -31,12 +31,16 @@ static int add_comm(ompi_communicator_t *comm)
 {
 	int error = pml_add_comm(comm);
 
-	if (!error && (has_other_job(comm->c_local_group) || has_other_job(comm->c_remote_group))) {
+	if (error)
+		return error;
+	/* It pairs with the load in awaits_pml. */
+	atomic_store_explicit(&wompi.has_communicator, true, memory_order_release);
+	if (has_other_job(comm->c_local_group) || has_other_job(comm->c_remote_group)) {
 		wompi_enter();
 		wompi_number(WOMPI_COMMUNICATORS, comm);
 		wompi_leave();
 	}
-	return error;
+	return OMPI_SUCCESS;
 }
 
 static int del_comm(ompi_communicator_t *comm)

@@ -99,12 +99,14 @@ static WOMPI_RARE int run_tasks(void)
 
 /*
  * A peer can send while this rank waits in a fence of MPI_Init, before ob1 has its handlers and its state for MPI_COMM_WORLD.
- * Until then only the progress thread polls, and it stores such messages. A program with MPI sessions may never call MPI_Init.
+ * Until then only the progress thread polls, and it stores such messages. An MPI session's communicator ends the wait, because the
+ * peer may need an answer on it to reach the fence. c_pml_comm covers builds that call ob1 directly, past connected.c.
  */
-static inline bool is_pml_ready(void)
+static inline bool awaits_pml(void)
 {
-	return wompi.is_selected &&
-	       (ompi_mpi_comm_world.comm.c_pml_comm || ompi_mpi_state != OMPI_MPI_STATE_INIT_STARTED);
+	/* The load pairs with the store in add_comm. */
+	return ompi_mpi_state == OMPI_MPI_STATE_INIT_STARTED && !ompi_mpi_comm_world.comm.c_pml_comm &&
+	       !atomic_load_explicit(&wompi.has_communicator, memory_order_acquire);
 }
 
 int wompi_progress(void)
@@ -112,7 +114,7 @@ int wompi_progress(void)
 	bool has_threads = opal_using_threads();
 	unsigned int count;
 
-	if (WEFT_UNLIKELY(!is_pml_ready()))
+	if (WEFT_UNLIKELY(awaits_pml()))
 		return 0;
 	/* A poll would invalidate the message that Open MPI is handling, or keep a thread that wants to send waiting. */
 	if (has_threads ? atomic_load_explicit(&wompi.progress.contenders, memory_order_relaxed)

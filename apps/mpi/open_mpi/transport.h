@@ -100,7 +100,8 @@ struct wompi_transport {
 	int reserved_fd;
 	/* The application's only thread is polling, so handlers call Open MPI at once, and that may send */
 	bool is_polling_directly;
-	bool is_selected; /* the PML has given the BTL its processes */
+	bool is_selected;             /* the PML has given the BTL its processes */
+	atomic_bool has_communicator; /* the PML has added one */
 	bool is_running_tasks, is_closing, shares_nic, has_verbs, has_ud, uses_shm, uses_single_copy, chooses_network;
 	unsigned int lent_count; /* loans of send buffers */
 	struct weft_list tasks;
