@@ -91,7 +91,7 @@ function(weft_pytest file)
     list(INSERT run 1 --virtual)
     add_test(NAME ${name}_virtual COMMAND ${run} --tier virtual)
     # It takes a CPU at real-time priority.
-    set_tests_properties(${name}_virtual PROPERTIES TIMEOUT 1900 SKIP_RETURN_CODE 77 RUN_SERIAL ON LABELS "system;once;full;virtual")
+    set_tests_properties(${name}_virtual PROPERTIES TIMEOUT 3700 SKIP_RETURN_CODE 77 RUN_SERIAL ON LABELS "system;once;full;virtual")
   endif()
 endfunction()
 

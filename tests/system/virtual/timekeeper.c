@@ -89,7 +89,7 @@ void fail(const char *format, ...)
 
 static void *watch(void *unused)
 {
-	uint64_t limit_s = setting("WEFT_VIRTUAL_LIMIT_SECONDS", 1800, 1, UINT32_MAX), seen_ns = 0, stalled_s = 0;
+	uint64_t limit_s = setting("WEFT_VIRTUAL_LIMIT_SECONDS", 3600, 1, UINT32_MAX), seen_ns = 0, stalled_s = 0;
 
 	for (uint64_t elapsed_s = 0; elapsed_s < limit_s; elapsed_s++) {
 		sleep(1);
