@@ -1,12 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Counts what the members of a cluster do. They must run with COUNT_HANDSHAKES."""
 import os
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import eventually
 
 COUNT_HANDSHAKES = "--log", "debug"
+STALL_S = 0.1  # about twice this makes members probe a silent one indirectly, over new links
 
 
 def start_on_one_cpu(cluster, host):
@@ -30,6 +33,40 @@ def await_no_handshakes(hosts, quiet_s, timeout=120):
     count = handshakes(hosts)
     assert count >= len(hosts) - 1, "the logs lack the handshakes that formed the cluster"
     return count
+
+
+def longest_stall_s(action):
+    """Runs the action, and returns the longest time for which a CPU did not run a waking thread meanwhile."""
+    done = threading.Event()
+
+    def watch(cpu):
+        os.sched_setaffinity(0, {cpu})
+        longest, last = 0, time.monotonic()
+        while not done.is_set():
+            time.sleep(0.01)
+            now = time.monotonic()
+            longest, last = max(longest, now - last), now
+        return longest
+    cpus = sorted(os.sched_getaffinity(0))
+    with ThreadPoolExecutor(len(cpus)) as pool:
+        stalls = pool.map(watch, cpus)
+        try:
+            action()
+        finally:
+            done.set()
+        return max(stalls)
+
+
+def handshakes_caused(hosts, action):
+    """Counts them until they end. A count that a stall of the machine may have caused is taken again, twice at most."""
+    for attempts_left in 2, 1, 0:
+        before = handshakes(hosts)
+        stall_s = longest_stall_s(lambda: (action(), await_no_handshakes(hosts, 2)))
+        count = handshakes(hosts) - before
+        print(f"{count} handshakes; the machine stalled for up to {stall_s:.3f} s")
+        if not count or stall_s < STALL_S or not attempts_left:
+            return count
+        await_no_handshakes(hosts, 20)  # the new links close, so that they hide nothing
 
 
 def await_ready(hosts, timeout):

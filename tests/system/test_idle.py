@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """An idle cluster is quiet, and a join or a subscription does not connect to everyone."""
+import itertools
 import json
 import re
 import signal
@@ -9,7 +10,8 @@ import pytest
 
 from cluster import Cluster, ask
 from harness import LargeNetwork, eventually
-from scale_helpers import COUNT_HANDSHAKES, await_no_handshakes, await_ready, handshakes, start_on_one_cpu
+from scale_helpers import (COUNT_HANDSHAKES, await_no_handshakes, await_ready, handshakes, handshakes_caused,
+                           start_on_one_cpu)
 from topic_helpers import numbers, subscribe
 
 pytestmark = pytest.mark.full
@@ -40,14 +42,16 @@ def test_idle_rounds_queries_and_subscriptions_need_no_handshake_and_a_join_few(
     for host in hosts:
         start_on_one_cpu(cluster, host)
     await_ready(hosts, 120)
-    before = await_no_handshakes(hosts, 20)
+    await_no_handshakes(hosts, 20)
     # That only waits for the start to end, and accepts any gap between handshakes. The next interval must be quiet.
-    time.sleep(40)  # four rounds of the policies
-    assert handshakes(hosts) == before
-    subscribe(hosts[-1], "news")
-    assert await_no_handshakes(hosts, 2) == before
-    assert len(ask(hosts[-2], "top", "-n", 1)["members"]) == len(hosts)
-    assert await_no_handshakes(hosts, 2) == before
+    assert handshakes_caused(hosts, lambda: time.sleep(40)) == 0  # four rounds of the policies
+    topics = (f"news{number}" for number in itertools.count())
+    assert handshakes_caused(hosts, lambda: subscribe(hosts[-1], next(topics))) == 0
+
+    def query():
+        assert len(ask(hosts[-2], "top", "-n", 1)["members"]) == len(hosts)
+    assert handshakes_caused(hosts, query) == 0
+    before = handshakes(hosts)
     hosts.append(cluster.add())
     start_on_one_cpu(cluster, hosts[-1])
     await_ready(hosts[-1:], 60)
