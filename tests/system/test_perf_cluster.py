@@ -121,7 +121,11 @@ def test_a_member_serves_on_request_over_the_path_of_programs(cluster):
     for test in "lat", "rpc", "rate", "topic", "cache":
         assert measure(first, test, "--to", "h2")["flows"][0]["per_second"] > 0
     limit(first, {second: 20})
-    flow, = measure(first, "bw", "--to", "h2", "--duration", "1s")["flows"]
+
+    def flow_with_a_verdict():  # a run whose worker hardly gets a CPU names no limit
+        flow, = measure(first, "bw", "--to", "h2", "--duration", "1s")["flows"]
+        return flow["limited_by"] and flow
+    flow = eventually(flow_with_a_verdict, "a run names its limit")
     assert (flow["from"], flow["to"], flow["network"], flow["limited_by"]) == ("h1", "h2", "udp", "link")
     assert flow["cipher"].startswith("AE") and flow["receiver_cpu_percent"] > 0
     assert flow["nic"] == {"name": "eth0", "mtu_bytes": 1500, "bits_per_second": 1e10}
