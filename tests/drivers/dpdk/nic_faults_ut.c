@@ -7,6 +7,7 @@
 #include "suite.h"
 
 #include <CUnit/Basic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -49,13 +50,16 @@ static void carry(size_t len_bytes)
 
 static void open_both(const char *family, const char *queues)
 {
+	char names[2][32]; /* with the process ID, because two builds may run this test at once */
+
 	CU_ASSERT_TRUE_FATAL(nic_model_use(family));
 	setenv("WEFT_DPDK_QUEUES", queues, 1);
 	for (unsigned int i = 0; i < 2; i++) {
 		struct weft_node_opts opts;
 
 		weft_node_opts_init(&opts, sizeof opts);
-		opts.name = i ? "faults-receiver" : "faults-sender";
+		snprintf(names[i], sizeof names[i], "faults-%s-%d", i ? "receiver" : "sender", getpid());
+		opts.name = names[i];
 		opts.worker_count = 0;
 		opts.listen = i ? "dpdk:10.9.0.2:7000" : "dpdk:10.9.0.1:7000";
 		opts.peers_elsewhere = true;
@@ -66,8 +70,8 @@ static void open_both(const char *family, const char *queues)
 		OK(weft_channel_open(nodes[i], "test", NULL, &channels[i]));
 		weft_channel_handle(channels[i], on_message, NULL);
 	}
-	OK(weft_node_set_peer(nodes[0], "faults-receiver", "dpdk:10.9.0.2:7000"));
-	OK(weft_sender_open(weft_node_worker(nodes[0], 0), channels[0], "faults-receiver", NULL, &sender));
+	OK(weft_node_set_peer(nodes[0], names[1], "dpdk:10.9.0.2:7000"));
+	OK(weft_sender_open(weft_node_worker(nodes[0], 0), channels[0], names[1], NULL, &sender));
 	carry(64);
 }
 
